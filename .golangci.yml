@@ -208,8 +208,8 @@ linters:
     generated: strict
     rules:
       # Tests are long tables, write files that anyone may read, pick guessable numbers on purpose, and as helper processes print
-      # and exit.
-      - path: _test\.go$
+      # and exit. Package nodetest has the helpers that the tests of several packages share.
+      - path: _test\.go$|^nodemanager/nodetest/
         linters: [forbidigo, funlen, gosec, unparam]
       # "Freed: the object is gone." reads better in a list of values than a sentence with a verb would.
       - text: comment on exported const \w+ should be of the form

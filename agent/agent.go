@@ -43,6 +43,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/internal/telemetry"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/service"
@@ -193,7 +194,7 @@ type Agent struct {
 	dashboard     io.Closer              // nil unless the node serves the dashboard or records jobs
 	dashboardConn *grpc.ClientConn       // the dashboard's connection to the API
 
-	tools atomic.Pointer[service.Tools] // for the dashboard, which is served before the node manager opens
+	tools atomic.Pointer[kernel.Tools] // for the dashboard, which is served before the node manager opens
 }
 
 // closeTimeout limits each step of Close that waits for another party.
@@ -278,7 +279,7 @@ func (a *Agent) open(ctx context.Context) error {
 	}
 	a.node.AttachState(state)
 	if a.cluster != nil {
-		a.cluster.Serve(a.node, state, hasLeader)
+		a.cluster.Serve(state, hasLeader)
 	}
 	if a.listener, err = listen(filepath.Join(a.cfg.Dir, nodeSocketName)); err != nil {
 		return fmt.Errorf("listen for drivers: %w", err)
@@ -392,7 +393,7 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		finalOutput = os.Stderr
 	}
 	spillDir, spillBytes := a.spilling()
-	cfg := service.Config{
+	cfg := kernel.Config{
 		NodeID:           a.dir.node,
 		Epoch:            a.dir.epoch,
 		Hostname:         hostname,
@@ -426,7 +427,7 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
 	cfg.CollectHandles = true
 	cfg.CheckMachine = newMachineCheck(a.cfg.Dir, spillDir).problems
-	cfg.OfferTools = func(tools service.Tools) { a.tools.Store(&tools) }
+	cfg.OfferTools = func(tools kernel.Tools) { a.tools.Store(&tools) }
 	start := service.NewEmbedded
 	if a.cluster != nil {
 		start = a.cluster.NewNode
@@ -443,8 +444,8 @@ type capacity struct {
 	storeBytes  uint64
 	labels      map[string]string
 	memory      oom.Config
-	gpuVariable string             // selects among the detected GPUs; empty if there are none
-	gpuMonitor  service.GPUMonitor // nil unless the load of the GPUs can be measured
+	gpuVariable string            // selects among the detected GPUs; empty if there are none
+	gpuMonitor  kernel.GPUMonitor // nil unless the load of the GPUs can be measured
 }
 
 // capacity takes the values that the configuration leaves open from the machine, and validates the others.

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/agent/authz"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
 )
 
 // tokenKey is the gRPC metadata key for the token. The value is "Bearer " followed by the token in hexadecimal.
@@ -105,7 +105,7 @@ func (l *samePeerListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		err = service.SamePeer(c)
+		err = execution.SamePeer(c)
 		if err == nil {
 			return c, nil
 		}

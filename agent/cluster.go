@@ -12,6 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/registry"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
@@ -46,10 +47,10 @@ type Cluster interface {
 	// the API socket. hasLeader is false if the control plane has no quorum yet.
 	Connect(ctx context.Context, local *grpc.ClientConn) (control grpc.ClientConnInterface, hasLeader bool, err error)
 	// NewNode starts the node manager with its network.
-	NewNode(service.Config) (*service.Node, error)
+	NewNode(kernel.Config) (*service.Node, error)
 	// Serve lets other nodes reach the node manager, and starts the heartbeats. If hasLeader is true, it waits up to a
 	// few seconds for the first heartbeat.
-	Serve(node *service.Node, state *stateapi.Server, hasLeader bool)
+	Serve(state *stateapi.Server, hasLeader bool)
 	// JoinInfo returns the address and token with which other nodes can join, or nil. Any goroutine may call it.
 	JoinInfo() *Join
 	// Warnings returns what the user should know about the node's address, as sentences. Any goroutine may call it.
@@ -89,7 +90,7 @@ type ControlPlane interface {
 
 // nodeStarter is the ControlPlane of a durable node, which needs more than an embedded node manager.
 type nodeStarter interface {
-	NewNode(service.Config) (*service.Node, error)
+	NewNode(kernel.Config) (*service.Node, error)
 }
 
 // openAlone opens the control plane of a standalone node.

@@ -12,7 +12,7 @@ if [ -e .git ] && changes=$(git --no-optional-locks status --porcelain -- "$@" 2
   commit=$(git rev-parse --verify --quiet HEAD); then
   printf 'v%s+%.12s\n' "$release" "$commit"
 else
-  sum=$(find "$@" \( -name node_modules -o -name build -o -name 'test*' -o -name '*_test.go' \) -prune -o -type f -exec cksum {} + |
+  sum=$(find "$@" \( -name node_modules -o -name build -o -name 'test*' -o -name nodetest -o -name '*_test.go' \) -prune -o -type f -exec cksum {} + |
     LC_ALL=C sort | cksum)
   printf 'v%s+source.%08x\n' "$release" "${sum%% *}"
 fi

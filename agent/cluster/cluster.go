@@ -40,6 +40,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/registry"
+	clusternode "github.com/mobula-dev/mobula/nodemanager/cluster"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/nodemanager/stateapi"
 )
@@ -76,7 +78,7 @@ type cluster struct {
 	warnings     []string               // about the node's address
 
 	served  chan struct{} // closed when the three below are set
-	node    *service.Node
+	node    *clusternode.Node
 	answers *rpcServer // serves this node's state to other nodes
 	holders *rpcServer // serves the machines that have the shared secret; nil unless acceptsSecret
 
@@ -226,7 +228,7 @@ func (c *cluster) fetchServers(ctx context.Context) {
 
 // accept serves other nodes.
 func (c *cluster) accept() {
-	protocols := []string{service.ProtocolSession, service.ProtocolBulk, service.ProtocolState}
+	protocols := []string{kernel.ProtocolSession, kernel.ProtocolBulk, kernel.ProtocolState}
 	if c.server != nil {
 		c.server.rpc = c.serveRPC(c.server.Register)
 		protocols = append(protocols, transport.ProtocolGRPC, transport.ProtocolServers, transport.ProtocolExit)
@@ -246,7 +248,7 @@ func (c *cluster) accept() {
 		c.log.Debug("nodes on this machine reach this one over the network", "error", err)
 		return
 	}
-	c.near = transport.Serve(near, c.identity, transport.BareProtocols(service.ProtocolBulk), c.handle, c.log)
+	c.near = transport.Serve(near, c.identity, transport.BareProtocols(kernel.ProtocolBulk), c.handle, c.log)
 }
 
 // handle serves a connection from another node until it closes. The control plane serves before the node manager does,
@@ -266,7 +268,7 @@ func (c *cluster) handle(nc *transport.Conn) {
 		c.handleSecret(nc)
 	case nc.Protocol == transport.ProtocolServerSecret:
 		c.answerServer(nc, c.server.invite)
-	case nc.Protocol == service.ProtocolState:
+	case nc.Protocol == kernel.ProtocolState:
 		c.answers.queue.Put(nc)
 	default:
 		c.applyLease(nc, nc.Protocol)
@@ -287,7 +289,7 @@ func (c *cluster) awaitServed(ctx context.Context) error {
 }
 
 // NewNode implements agent.Cluster.
-func (c *cluster) NewNode(cfg service.Config) (*service.Node, error) {
+func (c *cluster) NewNode(cfg kernel.Config) (*service.Node, error) {
 	labels := make(map[string]string)
 	maps.Copy(labels, cfg.Labels)
 	labels[roleLabel], labels[addressLabel] = "member", hostOf(c.address)
@@ -296,12 +298,17 @@ func (c *cluster) NewNode(cfg service.Config) (*service.Node, error) {
 	}
 	cfg.Network, cfg.NetworkAddress, cfg.Labels, cfg.ClusterID = c, c.address, labels, c.identity.ClusterID()
 	heartbeat.Configure(&cfg, c.lease)
-	return service.New(cfg)
+	node, err := clusternode.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	c.node = node
+	return node.Node, nil
 }
 
-// Dial implements service.Network.
+// Dial implements kernel.Network.
 func (c *cluster) Dial(ctx context.Context, node id.Node, address, protocol string) (net.Conn, error) {
-	if protocol == service.ProtocolBulk && !c.cfg.Distant {
+	if protocol == kernel.ProtocolBulk && !c.cfg.Distant {
 		if nc, err := c.identity.DialSameHost(ctx, node, protocol); err == nil {
 			return nc, nil
 		}
@@ -314,10 +321,10 @@ func (c *cluster) Dial(ctx context.Context, node id.Node, address, protocol stri
 }
 
 // Serve implements agent.Cluster.
-func (c *cluster) Serve(node *service.Node, state *stateapi.Server, hasLeader bool) {
-	c.node, c.answers = node, c.serveRPC(state.Register)
+func (c *cluster) Serve(state *stateapi.Server, hasLeader bool) {
+	c.answers = c.serveRPC(state.Register)
 	c.serveSecretHolders(state)
-	service.FindActorCycles(node.Membership())
+	c.node.FindActorCycles()
 	close(c.served)
 	c.register()
 	c.updateExitNotice()

@@ -16,7 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/transport"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	"github.com/mobula-dev/mobula/internal/lease"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
 // configuredLease returns the lease that a node's configuration or environment asks for, or 0.
@@ -85,7 +85,7 @@ func (c *cluster) runHeartbeats(ctx context.Context, heard func()) {
 // applyLease makes the connection of a link last as long as the lease, because the actors of a link stop with it. Other
 // connections fail early and are dialed again.
 func (c *cluster) applyLease(nc net.Conn, protocol string) {
-	if protocol != service.ProtocolSession {
+	if protocol != kernel.ProtocolSession {
 		return
 	}
 	if err := transport.Outlast(nc, c.lease); err != nil {

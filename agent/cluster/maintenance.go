@@ -13,6 +13,8 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/controlplane/replica"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
+	clusternode "github.com/mobula-dev/mobula/nodemanager/cluster"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 )
 
@@ -36,7 +38,13 @@ func OpenAlone(ctx context.Context, host agent.Host) (agent.ControlPlane, error)
 type standalone struct{ agent.ControlPlane }
 
 // NewNode starts a node manager that can keep detached actors over a restart.
-func (standalone) NewNode(cfg service.Config) (*service.Node, error) { return service.New(cfg) }
+func (standalone) NewNode(cfg kernel.Config) (*service.Node, error) {
+	node, err := clusternode.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	return node.Node, nil
+}
 
 func replicaConfig(host agent.Host) replica.Config {
 	cfg := replica.Config{Config: host.Control, Shards: host.Config.Shards}

@@ -19,7 +19,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent/transport"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
 const (
@@ -36,7 +36,7 @@ func (s *server) DialBack(ctx context.Context, r *clusterv1.DialBackRequest) (*c
 	}
 	node, _ := transport.Caller(ctx)
 	answer := new(clusterv1.DialBackResponse)
-	if nc, err := s.cluster.identity.Dial(ctx, node, r.GetAddress(), service.ProtocolState); err != nil {
+	if nc, err := s.cluster.identity.Dial(ctx, node, r.GetAddress(), kernel.ProtocolState); err != nil {
 		answer.Failure = err.Error()
 	} else {
 		_ = nc.Close() // The handshake was enough.
@@ -60,7 +60,7 @@ func listenAndCheck(ctx context.Context, c *cluster) (err error) {
 	if !ok || len(c.cfg.Servers) > 0 { // The port of an initial server is in use until that server has a cluster.
 		return nil
 	}
-	protocols, ignore := []string{service.ProtocolState}, func(*transport.Conn) {}
+	protocols, ignore := []string{kernel.ProtocolState}, func(*transport.Conn) {}
 	port := &lentPort{
 		tcp, transport.Serve(lentListener{tcp}, c.identity, protocols, ignore, slog.New(slog.DiscardHandler)),
 	}

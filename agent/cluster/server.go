@@ -19,7 +19,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/lease"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
 const (
@@ -185,7 +185,7 @@ func (c *cluster) runsAt(ctx context.Context, node id.Node, address string) bool
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	nc, err := c.identity.Dial(ctx, node, address, service.ProtocolState)
+	nc, err := c.identity.Dial(ctx, node, address, kernel.ProtocolState)
 	if err == nil {
 		_ = nc.Close() // The handshake was enough.
 	}

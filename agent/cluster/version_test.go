@@ -15,7 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/transport"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
 // setVersion gives a node a certificate with another protocol version, for its next connections.
@@ -40,7 +40,7 @@ func TestANodeConnectsToNoNodeOfAnotherVersion(t *testing.T) {
 		t.Fatal(err)
 	}
 	setVersion(t, founder, founder, protocolVersion-1)
-	for _, protocol := range []string{service.ProtocolSession, service.ProtocolBulk, service.ProtocolState} {
+	for _, protocol := range []string{kernel.ProtocolSession, kernel.ProtocolBulk, kernel.ProtocolState} {
 		_, err := member.Dial(t.Context(), founder.id, founder.address, protocol)
 		if _, ok := errors.AsType[*transport.VersionError](err); !ok {
 			t.Errorf("%s: %v", protocol, err)
@@ -76,7 +76,7 @@ func TestANodeServesNoNodeOfAnotherVersion(t *testing.T) {
 		}
 		return nc
 	}
-	link := dial(service.ProtocolSession)
+	link := dial(kernel.ProtocolSession)
 	defer link.Close() //nolint:errcheck // the other side has closed it
 	if got, err := io.ReadAll(link); len(got) > 0 || err != nil {
 		t.Errorf("a link is answered with %q, %v", got, err)

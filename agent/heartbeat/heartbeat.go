@@ -18,7 +18,8 @@ import (
 	"github.com/mobula-dev/mobula/agent/failover"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/lease"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/cluster"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
 const (
@@ -75,7 +76,7 @@ type Sender struct {
 	// Ref identifies the epoch.
 	Ref *mobulav1.NodeRef
 	// Node is the node whose load is reported, and whose workers have the lease.
-	Node service.Membership
+	Node cluster.Membership
 	// Control is the node's connection to the servers.
 	Control *failover.Conn
 	// Lease is the lease in the node's record.
@@ -95,7 +96,7 @@ type Sender struct {
 
 // Configure enters a lease into the configuration of a node manager that will send heartbeats. cfg.Labels must not be
 // nil.
-func Configure(cfg *service.Config, length time.Duration) {
+func Configure(cfg *kernel.Config, length time.Duration) {
 	cfg.Labels[lease.Label], cfg.ExtraLease, cfg.HeartbeatInterval = length.String(), length-lease.Shortest, Interval
 }
 

@@ -13,7 +13,7 @@ import (
 
 // This is a model checker for transfers that overlap. The new owner borrows the results of tasks from two nodes, and
 // loses both. The checker runs the real Object and Transfer through every layout of the objects and every order of the
-// events. The model stands in for the node manager, and calls the package as its ownerTransfers component does. The
+// events. The model stands in for the node manager, and calls the package as recovery.OwnerTransfers does. The
 // invariants are:
 //
 //   - An object does not fail while an unfinished transfer can still replay it.

@@ -1,25 +1,15 @@
-// Package service is the node manager. It connects the state machines that decide (scheduler, resource, lifecycle,
-// ownership, objectstore, reconstruction, ownertransfer, location) to the parts that act: sessions, worker processes,
-// shared memory, other nodes and the control plane.
+// Package service assembles one node from the packages kernel, objects, workers, execution and view, and routes its
+// events to their components.
 //
-// # Components
+// [NewEmbedded] starts a node that has no peers. Package cluster starts any other node: it calls [New], and adds its
+// own components on top. docs/internals/node-manager.md describes all these packages.
 //
-// [Node] creates the components and routes frames and effects to them. A component is a struct that owns its fields and
-// embeds the configuration and the node-wide state machines (shared). The components are layered, in the order of
-// Node's fields. A component points only to lower components. It calls a higher one through a small interface or
-// function field that is set in components.go. Those upward links join most components into one cycle. No component
-// holds a *Node.
+// The router has no logic of its own. frames*.go route what clients send, and effects*.go route what the state machines
+// and the control plane decide. teardown.go has the clean-up that concerns several components.
 //
-// The records task, actor, job, template, worker, session and link point at each other, and are shared by the
-// components. Only one type assigns each of their fields, and the other components call its methods.
+// # Invariants
 //
-// tests/importrules checks these rules, and docs/internals/node-manager.md lists the components.
-//
-// # Locking
-//
-// One lock, in eventLoop, guards all state. Methods need that lock unless their comments say otherwise. A session's
-// goroutine reads from its socket, takes the lock, handles every frame, applies the resulting effects, releases the
-// lock, and flushes the new frames without blocking. Timers and process events do the same through eventLoop.locked.
-// Nothing that can block is called with the lock held: sending a frame only appends it to a buffer. The lock order is
-// the node's lock first, then a connection's locks.
+//   - When an event releases the lock, no state machine has a pending effect.
+//   - No component holds a *Node. A component reaches the router only as a kernel.Router.
+//   - The package imports nothing of the cluster, so a program with an embedded node does not link it.
 package service

@@ -1,15 +1,7 @@
-package service
+package service_test
 
 import (
 	"errors"
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"go/types"
-	"iter"
-	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +9,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/nodetest"
 )
 
 // A caller decides from an error whether to repeat the work. Every error therefore says whether the work may have run.
@@ -32,235 +26,246 @@ type fate struct {
 	bring func(t *testing.T) *mobulav1.ErrorValue
 }
 
-// outcome is the error of a call, of whatever kind it is.
-func (p *peer) outcome(c call) *mobulav1.ErrorValue {
-	p.t.Helper()
-	for {
-		if r := expect[*mobulav1.Result](p); r.GetSequence() == c.GetSequence() {
-			return errorvalue.Decode(r.GetValue())
-		}
-	}
-}
-
 // says makes a worker finish a call with an error of its own.
-func (p *peer) says(e *mobulav1.Execute, kind mobulav1.ErrorKind, x mobulav1.Execution) {
-	p.t.Helper()
+func says(p *nodetest.Peer, e *mobulav1.Execute, kind mobulav1.ErrorKind, x mobulav1.Execution) {
+	p.T.Helper()
 	v := errorvalue.Encode(&mobulav1.ErrorValue{Kind: kind, Message: "the worker's words", Execution: x})
-	p.send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1000, Failed: true, Results: [][]byte{v}})
+	p.Send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1000, Failed: true, Results: [][]byte{v}})
 }
 
 // submitted is the fate of a call that fails without a worker.
 func submitted(kind mobulav1.TemplateKind, change ...func(*mobulav1.Template)) func(*testing.T) *mobulav1.ErrorValue {
 	return func(t *testing.T) *mobulav1.ErrorValue {
 		t.Helper()
-		d := open(t).driver()
-		return d.outcome(d.submit(d.template(kind, change...)))
+		d := nodetest.Open(t).Driver()
+		return d.Outcome(d.Submit(d.Template(kind, change...)))
 	}
 }
 
 // taken is the fate of a call that a worker has.
 func taken(
-	end func(d, wk *peer, c call, e *mobulav1.Execute), change ...func(*mobulav1.Template),
+	end func(d, wk *nodetest.Peer, c nodetest.Call, e *mobulav1.Execute), change ...func(*mobulav1.Template),
 ) func(*testing.T) *mobulav1.ErrorValue {
 	return func(t *testing.T) *mobulav1.ErrorValue {
 		t.Helper()
-		w := open(t)
-		d := w.driver()
-		c := d.submit(d.template(aFunction, change...))
-		wk := w.worker()
-		end(d, wk, c, wk.executes(c))
-		return d.outcome(c)
+		w := nodetest.Open(t)
+		d := w.Driver()
+		c := d.Submit(d.Template(nodetest.AFunction, change...))
+		wk := w.Worker()
+		end(d, wk, c, wk.Executes(c))
+		return d.Outcome(c)
 	}
 }
 
 // called is the fate of a call of an actor.
 func called(
-	end func(d, wk *peer, made, c call), change ...func(*mobulav1.Template),
+	end func(d, wk *nodetest.Peer, made, c nodetest.Call), change ...func(*mobulav1.Template),
 ) func(*testing.T) *mobulav1.ErrorValue {
 	return func(t *testing.T) *mobulav1.ErrorValue {
 		t.Helper()
-		_, d, wk, made := actorWorld(t, change...)
-		c := d.submit(d.template(aMethod), on(made))
-		wk.executes(c)
+		_, d, wk, made := nodetest.ActorWorld(t, change...)
+		c := d.Submit(d.Template(nodetest.AMethod), nodetest.On(made))
+		wk.Executes(c)
 		end(d, wk, made, c)
-		return d.outcome(c)
+		return d.Outcome(c)
 	}
 }
 
 var fates = []fate{
-	{"it exceeds its time limit", overran,
+	{"it exceeds its time limit", nodetest.Overran,
 		mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			w := open(t)
-			d := w.driver()
-			c := d.submit(d.template(aFunction, timeLimit(1)))
-			wk := w.reportingWorker()
-			wk.send(&mobulav1.Unblocked{Handle: wk.executes(c).GetHandle(), Started: true})
-			return d.outcome(c)
+			w := nodetest.Open(t)
+			d := w.Driver()
+			c := d.Submit(d.Template(nodetest.AFunction, nodetest.TimeLimit(1)))
+			wk := w.ReportingWorker()
+			wk.Send(&mobulav1.Unblocked{Handle: wk.Executes(c).GetHandle(), Started: true})
+			return d.Outcome(c)
 		}},
 	{"an argument that failed", mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED,
-		notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+		nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			w := open(t)
-			d := w.driver()
-			f := d.template(aFunction)
-			arg := d.submit(f)
-			wk := w.worker()
-			wk.failed(wk.executes(arg))
-			d.failure(arg, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
-			return d.outcome(d.submit(f, refs(arg.object(0))))
+			w := nodetest.Open(t)
+			d := w.Driver()
+			f := d.Template(nodetest.AFunction)
+			arg := d.Submit(f)
+			wk := w.Worker()
+			wk.Failed(wk.Executes(arg))
+			d.Failure(arg, mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED)
+			return d.Outcome(d.Submit(f, nodetest.Refs(arg.Object(0))))
 		}},
 	{
 		"the user's error", mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, ran,
-		taken(func(_, wk *peer, _ call, e *mobulav1.Execute) { wk.failed(e) }),
+		taken(func(_, wk *nodetest.Peer, _ nodetest.Call, e *mobulav1.Execute) { wk.Failed(e) }),
 	},
 	{"a worker that does not say", mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE,
-		mayHave, taken(func(_, wk *peer, _ call, e *mobulav1.Execute) {
-			wk.says(e, mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, 0)
+		nodetest.MayHave, taken(func(_, wk *nodetest.Peer, _ nodetest.Call, e *mobulav1.Execute) {
+			says(wk, e, mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE, 0)
 		})},
-	{"a crash", crashed, mayHave, taken(func(_, wk *peer, _ call, _ *mobulav1.Execute) { wk.crash() }, retries(0))},
+	{
+		"a crash",
+		nodetest.Crashed,
+		nodetest.MayHave,
+		taken(func(_, wk *nodetest.Peer, _ nodetest.Call, _ *mobulav1.Execute) { wk.Crash() }, nodetest.Retries(0)),
+	},
 	{"a second attempt that did not begin", mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND,
-		mayHave, func(t *testing.T) *mobulav1.ErrorValue {
+		nodetest.MayHave, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			w := open(t)
-			d := w.driver()
-			c := d.submit(d.template(aFunction, retries(1)))
-			wk := w.worker()
-			wk.executes(c)
-			wk.crash()
-			wk = w.worker()
-			wk.says(wk.executes(c), mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, notExecuted)
-			return d.outcome(c)
+			w := nodetest.Open(t)
+			d := w.Driver()
+			c := d.Submit(d.Template(nodetest.AFunction, nodetest.Retries(1)))
+			wk := w.Worker()
+			wk.Executes(c)
+			wk.Crash()
+			wk = w.Worker()
+			says(wk, wk.Executes(c), mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, nodetest.NotExecuted)
+			return d.Outcome(c)
 		}},
 	{
 		"an outcome that breaks the protocol", mobulav1.ErrorKind_ERROR_KIND_INTERNAL, ran,
-		taken(func(_, wk *peer, _ call, e *mobulav1.Execute) { wk.done(e, "one", "too many") }),
+		taken(func(_, wk *nodetest.Peer, _ nodetest.Call, e *mobulav1.Execute) { wk.Done(e, "one", "too many") }),
 	},
 	{"cancelled while it waits", mobulav1.ErrorKind_ERROR_KIND_CANCELLED,
-		notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+		nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			d := open(t).driver()
-			c := d.submit(d.template(aFunction))
-			d.cancel(c, false)
-			return d.outcome(c)
+			d := nodetest.Open(t).Driver()
+			c := d.Submit(d.Template(nodetest.AFunction))
+			d.Cancel(c, false)
+			return d.Outcome(c)
 		}},
 	{"cancelled while it runs", mobulav1.ErrorKind_ERROR_KIND_CANCELLED,
-		mayHave, taken(func(d, wk *peer, c call, e *mobulav1.Execute) {
-			d.cancel(c, false)
-			expect[*mobulav1.CancelTask](wk)
-			wk.failed(e)
+		nodetest.MayHave, taken(func(d, wk *nodetest.Peer, c nodetest.Call, e *mobulav1.Execute) {
+			d.Cancel(c, false)
+			nodetest.Expect[*mobulav1.CancelTask](wk)
+			wk.Failed(e)
 		})},
 	{"cancelled at a worker before it began", mobulav1.ErrorKind_ERROR_KIND_CANCELLED,
-		notExecuted, taken(func(d, wk *peer, c call, e *mobulav1.Execute) {
-			d.cancel(c, false)
-			expect[*mobulav1.CancelTask](wk)
-			wk.says(e, mobulav1.ErrorKind_ERROR_KIND_CANCELLED, notExecuted)
+		nodetest.NotExecuted, taken(func(d, wk *nodetest.Peer, c nodetest.Call, e *mobulav1.Execute) {
+			d.Cancel(c, false)
+			nodetest.Expect[*mobulav1.CancelTask](wk)
+			says(wk, e, mobulav1.ErrorKind_ERROR_KIND_CANCELLED, nodetest.NotExecuted)
 		})},
-	{"too late while it waits", expired, notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+	{"too late while it waits", nodetest.Expired, nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 		t.Helper()
-		d := open(t).driver()
-		return d.outcome(d.submit(d.template(aFunction), within(time.Millisecond)))
+		d := nodetest.Open(t).Driver()
+		return d.Outcome(d.Submit(d.Template(nodetest.AFunction), nodetest.Within(time.Millisecond)))
 	}},
 	{
-		"too much asked for", mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, notExecuted,
-		submitted(aFunction, options(func(o *mobulav1.Options) { o.NumCpus = new(int64(-1)) })),
+		"too much asked for", mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, nodetest.NotExecuted,
+		submitted(nodetest.AFunction, nodetest.Options(func(o *mobulav1.Options) { o.NumCpus = new(int64(-1)) })),
 	},
 	{
-		"code that is lost", mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, notExecuted,
-		submitted(aFunction, func(m *mobulav1.Template) { m.Definition = make([]byte, 20) }),
+		"code that is lost", mobulav1.ErrorKind_ERROR_KIND_OBJECT_LOST, nodetest.NotExecuted,
+		submitted(nodetest.AFunction, func(m *mobulav1.Template) { m.Definition = make([]byte, 20) }),
 	},
 	{"a node that is not there", mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE,
-		notExecuted, submitted(aFunction, options(func(o *mobulav1.Options) {
+		nodetest.NotExecuted, submitted(nodetest.AFunction, nodetest.Options(func(o *mobulav1.Options) {
 			o.SchedulingStrategy = &mobulav1.SchedulingStrategy{Kind: &mobulav1.SchedulingStrategy_NodeAffinity_{
 				NodeAffinity: &mobulav1.SchedulingStrategy_NodeAffinity{NodeId: make([]byte, 16)},
 			}}
 		}))},
-	{"no process", mobulav1.ErrorKind_ERROR_KIND_WORKER_START, notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
-		t.Helper()
-		w := open(t, func(c *Config) { c.Scheduler.StartBackoffNs = 1 })
-		w.procs.mu.Lock()
-		w.procs.refuse = errors.New("there is no process")
-		w.procs.mu.Unlock()
-		d := w.driver()
-		return d.outcome(d.submit(d.template(aFunction)))
-	}},
+	{
+		"no process",
+		mobulav1.ErrorKind_ERROR_KIND_WORKER_START,
+		nodetest.NotExecuted,
+		func(t *testing.T) *mobulav1.ErrorValue {
+			t.Helper()
+			w := nodetest.Open(t, func(c *kernel.Config) { c.Scheduler.StartBackoffNs = 1 })
+			w.Procs.Mu.Lock()
+			w.Procs.Refuse = errors.New("there is no process")
+			w.Procs.Mu.Unlock()
+			d := w.Driver()
+			return d.Outcome(d.Submit(d.Template(nodetest.AFunction)))
+		},
+	},
 	{"stubs that do not match", mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS,
-		notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+		nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			w := open(t, func(c *Config) { c.Scheduler.StartBackoffNs = 1 })
-			d := w.driver()
-			c := d.submit(d.template(aFunction))
+			w := nodetest.Open(t, func(c *kernel.Config) { c.Scheduler.StartBackoffNs = 1 })
+			d := w.Driver()
+			c := d.Submit(d.Template(nodetest.AFunction))
 			for range 3 {
-				x := w.process()
-				p, h := x.peer(w), x.hello()
+				x := w.Process()
+				p, h := x.Peer(w), x.Hello()
 				h.Functions = nil
-				p.send(h)
-				expect[*mobulav1.Refused](p)
+				p.Send(h)
+				nodetest.Expect[*mobulav1.Refused](p)
 			}
-			return d.outcome(c)
-		}},
-	{"no environment", mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
-		t.Helper()
-		w := open(t)
-		d, _ := w.pythonDriver()
-		c := d.submit(d.template(aFunction, inPython, inEnvironment))
-		w.builder().exit(refused("there is no x"))
-		return d.outcome(c)
-	}},
-	{"no memory", mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY, mayHave, func(t *testing.T) *mobulav1.ErrorValue {
-		t.Helper()
-		w, m := openWithFakeMemory(t, 0)
-		d, wk := w.pythonDriver()
-		c := d.submit(d.template(aFunction, inPython, retries(0)))
-		wk.execute()
-		m.set(96 << 30)
-		return d.outcome(c)
-	}},
-	{"no placement group", mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
-		notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
-			t.Helper()
-			d := open(t, fourCPUs).driver()
-			gid, _ := d.group(1, nil, 1)
-			f := d.template(aFunction, inGroup(gid, 0))
-			d.silence()
-			d.ungroup(gid)
-			return d.outcome(d.submit(f))
+			return d.Outcome(c)
 		}},
 	{
-		"an actor that died with the call", mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, mayHave,
-		called(func(_, wk *peer, _, _ call) { wk.crash() }),
+		"no environment",
+		mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV,
+		nodetest.NotExecuted,
+		func(t *testing.T) *mobulav1.ErrorValue {
+			t.Helper()
+			w := nodetest.Open(t)
+			d, _ := w.PythonDriver()
+			c := d.Submit(d.Template(nodetest.AFunction, nodetest.InPython, nodetest.InEnvironment))
+			w.Builder().Exit(nodetest.Refused("there is no x"))
+			return d.Outcome(c)
+		},
+	},
+	{
+		"no memory",
+		mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY,
+		nodetest.MayHave,
+		func(t *testing.T) *mobulav1.ErrorValue {
+			t.Helper()
+			w, m := nodetest.OpenWithFakeMemory(t, 0)
+			d, wk := w.PythonDriver()
+			c := d.Submit(d.Template(nodetest.AFunction, nodetest.InPython, nodetest.Retries(0)))
+			wk.Execute()
+			m.Set(96 << 30)
+			return d.Outcome(c)
+		},
+	},
+	{"no placement group", mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
+		nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+			t.Helper()
+			d := nodetest.Open(t, nodetest.FourCPUs).Driver()
+			gid, _ := d.Group(1, nil, 1)
+			f := d.Template(nodetest.AFunction, nodetest.InGroup(gid, 0))
+			d.Silence()
+			d.Ungroup(gid)
+			return d.Outcome(d.Submit(f))
+		}},
+	{
+		"an actor that died with the call", mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, nodetest.MayHave,
+		called(func(_, wk *nodetest.Peer, _, _ nodetest.Call) { wk.Crash() }),
 	},
 	{"an actor that was dead", mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED,
-		notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+		nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			_, d, wk, made := actorWorld(t)
-			wk.crash()
-			return d.outcome(d.submit(d.template(aMethod), on(made)))
+			_, d, wk, made := nodetest.ActorWorld(t)
+			wk.Crash()
+			return d.Outcome(d.Submit(d.Template(nodetest.AMethod), nodetest.On(made)))
 		}},
 	{
-		"an actor that restarts", mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, mayHave,
-		called(func(_, wk *peer, _, _ call) { wk.crash() }, restarts(1)),
+		"an actor that restarts", mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, nodetest.MayHave,
+		called(func(_, wk *nodetest.Peer, _, _ nodetest.Call) { wk.Crash() }, nodetest.Restarts(1)),
 	},
 	{"too many calls", mobulav1.ErrorKind_ERROR_KIND_PENDING_CALLS_LIMIT,
-		notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+		nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			_, d, _, made := actorWorld(t, options(func(o *mobulav1.Options) { o.MaxPendingCalls = new(int32(0)) }))
-			return d.outcome(d.submit(d.template(aMethod), on(made)))
+			noCalls := nodetest.Options(func(o *mobulav1.Options) { o.MaxPendingCalls = new(int32(0)) })
+			_, d, _, made := nodetest.ActorWorld(t, noCalls)
+			return d.Outcome(d.Submit(d.Template(nodetest.AMethod), nodetest.On(made)))
 		}},
 	{"a name that is taken", mobulav1.ErrorKind_ERROR_KIND_ALREADY_EXISTS,
-		notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+		nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			_, d, _, _ := actorWorld(t, named("n", false))
-			return d.outcome(d.submit(d.template(anActor, named("n", false), returns(1))))
+			_, d, _, _ := nodetest.ActorWorld(t, nodetest.Named("n", false))
+			return d.Outcome(d.Submit(d.Template(nodetest.AnActor, nodetest.Named("n", false), nodetest.Returns(1))))
 		}},
 	{"a name that is not decided on", mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
-		notExecuted, func(t *testing.T) *mobulav1.ErrorValue {
+		nodetest.NotExecuted, func(t *testing.T) *mobulav1.ErrorValue {
 			t.Helper()
-			w := open(t)
-			w.locked(func(n *Node) { n.limits.claim = time.Millisecond })
-			d := w.driver()
-			defer w.control.hold()()
-			return d.outcome(d.submit(d.template(anActor, named("n", false))))
+			w := nodetest.Open(t)
+			w.Locked(func(n *nodetest.Node) { n.Limits.Claim = time.Millisecond })
+			d := w.Driver()
+			defer w.Control.Hold()()
+			return d.Outcome(d.Submit(d.Template(nodetest.AnActor, nodetest.Named("n", false))))
 		}},
 }
 
@@ -299,119 +304,30 @@ func TestEveryErrorSaysWhetherTheWorkMayHaveRun(t *testing.T) {
 func TestWhatAJobLeavesBehindSaysWhetherItRan(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := open(t)
-		d := w.driver()
-		f := d.template(aFunction)
-		runs, waits := d.submit(f), d.submit(f)
-		w.worker().executes(runs)
-		d.silence()
-		other := w.driver()
-		for _, o := range []id.Object{runs.object(0), waits.object(0)} {
-			w.locked(func(n *Node) { n.dir.Lookup(o).SharedAcrossJobs = true })
-			other.hold(o)
-			other.get(o)
+		w := nodetest.Open(t)
+		d := w.Driver()
+		f := d.Template(nodetest.AFunction)
+		runs, waits := d.Submit(f), d.Submit(f)
+		w.Worker().Executes(runs)
+		d.Silence()
+		other := w.Driver()
+		for _, o := range []id.Object{runs.Object(0), waits.Object(0)} {
+			w.Locked(func(n *nodetest.Node) { n.Dir.Lookup(o).SharedAcrossJobs = true })
+			other.Hold(o)
+			other.Get(o)
 		}
-		other.silence()
-		d.goodbye()
+		other.Silence()
+		d.Goodbye()
 		for range 2 {
-			r := expect[*mobulav1.Result](other)
-			want := notExecuted
-			if first := runs.object(0); string(r.GetObjectId()) == string(first[:]) {
-				want = mayHave
+			r := nodetest.Expect[*mobulav1.Result](other)
+			want := nodetest.NotExecuted
+			if first := runs.Object(0); string(r.GetObjectId()) == string(first[:]) {
+				want = nodetest.MayHave
 			}
 			if e := errorvalue.Decode(r.GetValue()); e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
 				e.GetExecution() != want {
 				t.Errorf("%v, %v, want %v", e.GetKind(), e.GetExecution(), want)
 			}
 		}
-	})
-}
-
-// aboutNoWork are the functions whose errors need not say it.
-var aboutNoWork = []string{
-	// These answer queries.
-	"queryServer.answer", "badRequest", "explainer.onQuery", "actorResolver.find", "queryServer.keyValue",
-	"Node.onQuery", "refuse", "lister.stateCall",
-	// These say why something was stopped. The lifecycle package adds the execution for each call.
-	"taskTable.cancel", "Actor.errorOf", "actorTable.aliasTo", "placementGroups.stop",
-	// The callers of these add the execution.
-	"ObjectLost", "notStoredError", "workerTable.startError", "workerTable.startFailed", "unreadable",
-}
-
-// qualifiedName returns the name of a function, with the name of its receiver's type if it is a method.
-func qualifiedName(fn *ast.FuncDecl) string {
-	if fn.Recv == nil {
-		return fn.Name.Name
-	}
-	return strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*") + "." + fn.Name.Name
-}
-
-// Every function that creates an error says whether the work may have run, unless it is listed above.
-func TestEveryErrorLiteralSetsItsExecution(t *testing.T) {
-	t.Parallel()
-	sources, err := filepath.Glob("*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	lives, err := filepath.Glob("../lifecycle/*.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	sources = append(append(sources, lives...), "../errorreason/errorreason.go")
-	silent := make(map[string]string)
-	files := token.NewFileSet()
-	for _, name := range sources {
-		if strings.HasSuffix(name, "_test.go") {
-			continue
-		}
-		f, err := parser.ParseFile(files, name, nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, d := range f.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok {
-				for lit := range errorsMadeIn(fn) {
-					if !setsExecution(lit) {
-						silent[qualifiedName(fn)] = files.Position(lit.Pos()).String()
-					}
-				}
-			}
-		}
-	}
-	for name, where := range silent {
-		if !slices.Contains(aboutNoWork, name) {
-			t.Errorf("%s: %s makes an error that does not say whether the work may have run", where, name)
-		}
-	}
-	for _, name := range aboutNoWork {
-		if silent[name] == "" {
-			t.Errorf("%s makes no such error any more", name)
-		}
-	}
-}
-
-// errorsMadeIn yields the literals of error values in a function.
-func errorsMadeIn(fn *ast.FuncDecl) iter.Seq[*ast.CompositeLit] {
-	return func(yield func(*ast.CompositeLit) bool) {
-		for n := range ast.Preorder(fn) {
-			lit, ok := n.(*ast.CompositeLit)
-			if !ok {
-				continue
-			}
-			if s, ok := lit.Type.(*ast.SelectorExpr); ok && s.Sel.Name == "ErrorValue" && !yield(lit) {
-				return
-			}
-		}
-	}
-}
-
-func setsExecution(lit *ast.CompositeLit) bool {
-	return slices.ContainsFunc(lit.Elts, func(e ast.Expr) bool {
-		kv, ok := e.(*ast.KeyValueExpr)
-		if !ok {
-			return false
-		}
-		key, ok := kv.Key.(*ast.Ident)
-		return ok && key.Name == "Execution"
 	})
 }

@@ -1,9 +1,8 @@
-package service
+package service_test
 
 import (
 	"bytes"
 	"encoding/binary"
-	"net"
 	"slices"
 	"strconv"
 	"testing"
@@ -13,6 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/nodetest"
 )
 
 // These tests cover clients that send any frames in any order. The node must keep serving other clients, and must keep
@@ -32,7 +33,7 @@ func (s *script) choose(n int) int {
 
 func (s *script) flag() bool { return s.choose(2) == 1 }
 
-// some is one of the ids that exist or might.
+// task returns one of the ids that exist or might.
 func (s *script) task() id.Task {
 	var t id.Task
 	binary.BigEndian.PutUint64(t[8:], uint64(s.choose(6))+1)
@@ -78,13 +79,13 @@ func (s *script) value(st *state, of id.Task) []byte {
 	case 2:
 		return []byte{0xff}
 	}
-	return must(v)
+	return nodetest.Encode(v)
 }
 
 // templates are those that each client registers first, one of each sort that the node treats differently.
 func templates() []*mobulav1.Template {
 	of := func(kind mobulav1.TemplateKind, change func(m *mobulav1.Template, o *mobulav1.Options)) *mobulav1.Template {
-		f := functions[kind-1]
+		f := nodetest.Functions[kind-1]
 		m := &mobulav1.Template{
 			Kind:        kind,
 			Name:        f.GetName(),
@@ -97,30 +98,36 @@ func templates() []*mobulav1.Template {
 		change(m, m.Options)
 		return m
 	}
-	grouped := func(m *mobulav1.Template, _ *mobulav1.Options) { inGroup(groupID(1), -1)(m) }
+	grouped := func(m *mobulav1.Template, _ *mobulav1.Options) { nodetest.InGroup(nodetest.GroupID(1), -1)(m) }
 	zero, one := int32(0), int32(1)
 	all := []*mobulav1.Template{
-		of(aFunction, func(*mobulav1.Template, *mobulav1.Options) {}),
-		of(aFunction, func(m *mobulav1.Template, o *mobulav1.Options) { m.NumReturns, o.MaxRetries = 2, &zero }),
-		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) {
+		of(nodetest.AFunction, func(*mobulav1.Template, *mobulav1.Options) {}),
+		of(
+			nodetest.AFunction,
+			func(m *mobulav1.Template, o *mobulav1.Options) { m.NumReturns, o.MaxRetries = 2, &zero },
+		),
+		of(nodetest.AFunction, func(_ *mobulav1.Template, o *mobulav1.Options) {
 			o.RetryExceptions, o.MaxRetries, o.RetryDelayNs = true, &one, new(int64)
 		}),
-		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) {
+		of(nodetest.AFunction, func(_ *mobulav1.Template, o *mobulav1.Options) {
 			o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS
 		}),
-		of(anActor, func(*mobulav1.Template, *mobulav1.Options) {}),
-		of(anActor, func(_ *mobulav1.Template, o *mobulav1.Options) { o.MaxRestarts, o.MaxConcurrency = &one, 2 }),
-		of(anActor, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Name, o.GetIfExists = "n", true }),
-		of(anActor, func(_ *mobulav1.Template, o *mobulav1.Options) {
+		of(nodetest.AnActor, func(*mobulav1.Template, *mobulav1.Options) {}),
+		of(
+			nodetest.AnActor,
+			func(_ *mobulav1.Template, o *mobulav1.Options) { o.MaxRestarts, o.MaxConcurrency = &one, 2 },
+		),
+		of(nodetest.AnActor, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Name, o.GetIfExists = "n", true }),
+		of(nodetest.AnActor, func(_ *mobulav1.Template, o *mobulav1.Options) {
 			o.AllowOutOfOrderExecution, o.MaxPendingCalls = true, &one
 		}),
-		of(aMethod, func(*mobulav1.Template, *mobulav1.Options) {}),
-		of(aMethod, func(m *mobulav1.Template, o *mobulav1.Options) {
+		of(nodetest.AMethod, func(*mobulav1.Template, *mobulav1.Options) {}),
+		of(nodetest.AMethod, func(m *mobulav1.Template, o *mobulav1.Options) {
 			m.NumReturns, o.MaxTaskRetries, o.RetryExceptions, o.RetryDelayNs = 2, &one, true, new(int64)
 		}),
-		of(aFunction, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Streaming = true }), // refused
-		of(aFunction, grouped),
-		of(anActor, grouped),
+		of(nodetest.AFunction, func(_ *mobulav1.Template, o *mobulav1.Options) { o.Streaming = true }), // refused
+		of(nodetest.AFunction, grouped),
+		of(nodetest.AnActor, grouped),
 	}
 	for i, m := range all {
 		m.Id = uint32(i + 1)
@@ -151,12 +158,12 @@ func (s *script) handle(st *state) uint64 {
 	return st.calls[s.choose(len(st.calls))].GetHandle()
 }
 
-func (s *script) submit(st *state) message {
+func (s *script) submit(st *state) nodetest.Message {
 	templates := templates()
 	st.sequence++
 	t, a := s.task(), s.task()
 	tmpl := templates[s.choose(len(templates))]
-	if tmpl.GetKind() == aMethod && len(st.actors) > 0 {
+	if tmpl.GetKind() == nodetest.AMethod && len(st.actors) > 0 {
 		a = st.actors[s.choose(len(st.actors))]
 	}
 	m := &mobulav1.Submit{
@@ -170,7 +177,7 @@ func (s *script) submit(st *state) message {
 		o := s.known(st)
 		m.RefArgs = append(m.RefArgs, &mobulav1.RefArg{ObjectId: o[:]})
 	}
-	if tmpl.GetKind() == aMethod {
+	if tmpl.GetKind() == nodetest.AMethod {
 		m.ActorId = a[:]
 	}
 	if s.choose(6) == 1 {
@@ -179,7 +186,7 @@ func (s *script) submit(st *state) message {
 	if s.flag() {
 		m.Parent = s.handle(st)
 	}
-	if tmpl.GetKind() == anActor {
+	if tmpl.GetKind() == nodetest.AnActor {
 		st.actors = append(st.actors, t)
 	}
 	for i := range tmpl.GetNumReturns() {
@@ -189,7 +196,7 @@ func (s *script) submit(st *state) message {
 }
 
 // client makes a frame that a driver or a worker sends.
-func (s *script) client(st *state) message {
+func (s *script) client(st *state) nodetest.Message {
 	switch s.choose(18) {
 	case 0, 1, 2, 3, 4:
 		return s.submit(st)
@@ -225,16 +232,16 @@ func (s *script) client(st *state) message {
 	case 14:
 		return &mobulav1.GrantRequest{Id: st.sequence, Bytes: uint64(s.choose(3)+1) << 20, Withdraw: s.flag()}
 	case 15:
-		return groupCreation(groupRequest(byte(s.choose(3)), int64(s.choose(4)+1)))
+		return nodetest.GroupCreation(nodetest.GroupRequest(byte(s.choose(3)), int64(s.choose(4)+1)))
 	case 16:
-		return groupRemoval(groupID(byte(s.choose(3))))
+		return nodetest.GroupRemoval(nodetest.GroupID(byte(s.choose(3))))
 	default:
 		return &mobulav1.Query{Id: 1, Kind: &mobulav1.Query_GetActor{GetActor: &mobulav1.GetActor{Name: "n"}}}
 	}
 }
 
 // done ends one of the worker's calls, mostly as it should be.
-func (s *script) done(st *state) message {
+func (s *script) done(st *state) nodetest.Message {
 	if len(st.calls) == 0 {
 		return &mobulav1.Done{Handle: s.handle(st)}
 	}
@@ -261,7 +268,7 @@ func (s *script) done(st *state) message {
 }
 
 // worker makes a frame that only a worker sends.
-func (s *script) worker(st *state) message {
+func (s *script) worker(st *state) nodetest.Message {
 	returned := func() (handles []uint64) {
 		for range s.choose(3) {
 			if n := len(st.calls); n > 0 {
@@ -293,7 +300,7 @@ func (s *script) worker(st *state) message {
 // fuzzed is one client of the fuzzer. Its end of the connection is read until it ends, so that the node is never
 // blocked.
 type fuzzed struct {
-	*peer
+	*nodetest.Peer
 	state
 	name  string
 	calls chan running
@@ -304,18 +311,18 @@ type fuzzed struct {
 }
 
 // newFuzzed starts to read what the node sends.
-func newFuzzed(p *peer, name string) *fuzzed {
+func newFuzzed(p *nodetest.Peer, name string) *fuzzed {
 	f := &fuzzed{
-		peer:  p,
+		Peer:  p,
 		name:  name,
 		calls: make(chan running, 1<<12),
 		lanes: make(chan uint32, 1<<12),
 		acks:  make(chan struct{}, 1),
 		ended: make(chan struct{}),
-		log:   p.t.Logf,
+		log:   p.T.Logf,
 	}
 	go f.listen()
-	f.say(groupCreation(groupRequest(1, 1))) // Some of the templates name this group.
+	f.say(nodetest.GroupCreation(nodetest.GroupRequest(1, 1))) // Some of the templates name this group.
 	for _, m := range templates() {
 		f.say(m)
 	}
@@ -327,9 +334,9 @@ func (f *fuzzed) listen() {
 	defer close(f.ended)
 	returns := make(map[uint32]int)
 	for {
-		kind, payload, err := f.conn.ReadFrame()
+		kind, payload, err := f.Conn.ReadFrame()
 		if err != nil {
-			f.conn.DropFiles()
+			f.Conn.DropFiles()
 			return
 		}
 		switch kind {
@@ -368,17 +375,17 @@ func (f *fuzzed) gone() bool {
 const fence = 99
 
 // say sends a frame and waits until the node has handled it, or has ended the session.
-func (f *fuzzed) say(m message) {
+func (f *fuzzed) say(m nodetest.Message) {
 	f.log("%s: %T %v", f.name, m, m)
-	if f.conn.Send(frameKind(m), m) != nil ||
-		f.conn.Send(mobulav1.FrameKind_FRAME_KIND_QUERY, &mobulav1.Query{Id: fence}) != nil || f.conn.Flush() != nil {
+	if f.Conn.Send(nodetest.FrameKind(m), m) != nil ||
+		f.Conn.Send(mobulav1.FrameKind_FRAME_KIND_QUERY, &mobulav1.Query{Id: fence}) != nil || f.Conn.Flush() != nil {
 		return // the node has ended the session
 	}
 	select {
 	case <-f.acks:
 	case <-f.ended:
-	case <-time.After(waitTimeout):
-		f.t.Fatalf("%s: the node does not answer", f.name)
+	case <-time.After(nodetest.WaitTimeout):
+		f.T.Fatalf("%s: the node does not answer", f.name)
 	}
 }
 
@@ -398,7 +405,7 @@ func (f *fuzzed) hear() {
 
 // game is a node with the clients of a script.
 type game struct {
-	*world
+	*nodetest.World
 	s       *script
 	driver  *fuzzed
 	workers []*fuzzed
@@ -409,12 +416,12 @@ type game struct {
 func (g *game) hire() {
 	for {
 		select {
-		case x := <-g.procs.started:
-			p := x.peer(g.world)
-			if p.conn.Send(mobulav1.FrameKind_FRAME_KIND_HELLO, x.hello()) != nil || p.conn.Flush() != nil {
+		case x := <-g.Procs.Started:
+			p := x.Peer(g.World)
+			if p.Conn.Send(mobulav1.FrameKind_FRAME_KIND_HELLO, x.Hello()) != nil || p.Conn.Flush() != nil {
 				continue // the node has ended it already
 			}
-			if kind, _, err := p.next(); err == nil && kind == mobulav1.FrameKind_FRAME_KIND_WELCOME {
+			if kind, _, err := p.Next(); err == nil && kind == mobulav1.FrameKind_FRAME_KIND_WELCOME {
 				g.made++
 				g.workers = append(g.workers, newFuzzed(p, "worker "+strconv.Itoa(g.made)))
 			}
@@ -436,11 +443,11 @@ func (g *game) turn() {
 	wk.hear()
 	switch {
 	case wk.gone():
-		wk.crash()
+		wk.Crash()
 		g.workers = append(g.workers[:i], g.workers[i+1:]...)
 	case s.choose(20) == 1:
-		g.t.Logf("%s: crashes", wk.name)
-		wk.crash()
+		g.T.Logf("%s: crashes", wk.name)
+		wk.Crash()
 	case s.choose(5) == 1:
 		wk.say(s.client(&wk.state))
 	default:
@@ -450,17 +457,17 @@ func (g *game) turn() {
 
 // later advances the node's clock by a long time.
 func (g *game) later() {
-	g.locked(func(n *Node) { n.sched.Tick(n.loop.eventTime + int64(2*time.Hour)) })
+	g.Locked(func(n *nodetest.Node) { n.Sched.Tick(n.Loop.Now() + int64(2*time.Hour)) })
 }
 
 // outliveDriver closes the driver's session, and lets the workers send frames before their processes exit.
 func (g *game) outliveDriver(s *script) {
-	g.locked(func(*Node) {
+	g.Locked(func(*nodetest.Node) {
 		for _, wk := range g.workers {
-			wk.process.stubborn = true
+			wk.Process.Stubborn = true
 		}
 	})
-	g.driver.hungUp()
+	g.driver.HungUp()
 	for _, wk := range g.workers {
 		for range 20 {
 			if wk.hear(); s.choose(4) == 1 {
@@ -469,39 +476,39 @@ func (g *game) outliveDriver(s *script) {
 				wk.say(s.client(&wk.state))
 			}
 		}
-		wk.crash()
+		wk.Crash()
 	}
 }
 
 // play runs a script against a node and checks that nothing is left.
 func play(t *testing.T, data []byte) {
 	t.Helper()
-	w := open(t, func(c *Config) {
-		c.Resources.CPUs = 3 * unit
+	w := nodetest.Open(t, func(c *kernel.Config) {
+		c.Resources.CPUs = 3 * kernel.Unit
 		c.Scheduler.StartBackoffNs, c.Scheduler.PipelineTargetNs = 1, int64(time.Second)
 	})
-	g := &game{world: w, s: &script{data: data}, driver: newFuzzed(w.driver(), "driver")}
+	g := &game{World: w, s: &script{data: data}, driver: newFuzzed(w.Driver(), "driver")}
 	for len(g.s.data) > 0 && !g.driver.gone() {
 		g.hire()
 		g.turn()
-		g.unfinishedAgrees()
+		g.UnfinishedAgrees()
 		if g.s.choose(30) == 1 {
 			g.later()
 		}
 	}
-	other := w.driver()
-	other.silence() // the node lives
-	other.goodbye()
+	other := w.Driver()
+	other.Silence() // the node lives
+	other.Goodbye()
 	if again := (&script{data: data}); again.flag() {
 		g.outliveDriver(again)
 	}
-	g.driver.hungUp()
+	g.driver.HungUp()
 	for _, wk := range g.workers {
 		if wk.gone() {
-			wk.crash() // or the node would wait for it to end by itself
+			wk.Crash() // or the node would wait for it to end by itself
 		}
 	}
-	w.quiescent()
+	w.Quiescent()
 }
 
 func FuzzSessions(f *testing.F) {
@@ -527,7 +534,7 @@ func FuzzSessions(f *testing.F) {
 }
 
 func FuzzHello(f *testing.F) {
-	h := hello()
+	h := nodetest.Hello()
 	b, err := h.MarshalVT()
 	if err != nil {
 		f.Fatal(err)
@@ -543,19 +550,19 @@ func FuzzHello(f *testing.F) {
 		if len(data) > wire.MaxPayload {
 			t.Skip("does not fit a frame")
 		}
-		w := open(t)
-		p := w.connect(func(nc net.Conn) error { return w.n.ServeOwner(nc) })
+		w := nodetest.Open(t)
+		p := w.Connect(w.N.ServeOwner)
 		frame := binary.LittleEndian.AppendUint32(nil, uint32(len(data)))
 		frame = append(binary.LittleEndian.AppendUint16(frame, uint16(mobulav1.FrameKind_FRAME_KIND_HELLO)), 0, 0)
-		if _, err := p.conn.NetConn().Write(append(frame, data...)); err != nil {
+		if _, err := p.Conn.NetConn().Write(append(frame, data...)); err != nil {
 			t.Fatal(err)
 		}
-		kind, _, err := p.next()
+		kind, _, err := p.Next()
 		if err == nil && kind != mobulav1.FrameKind_FRAME_KIND_WELCOME &&
 			kind != mobulav1.FrameKind_FRAME_KIND_REFUSED {
 			t.Fatalf("the node answers hello with %v", kind)
 		}
-		p.hungUp()
-		w.quiescent()
+		p.HungUp()
+		w.Quiescent()
 	})
 }

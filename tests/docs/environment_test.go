@@ -50,7 +50,7 @@ func variablesInSource(t *testing.T) map[string]string {
 		case err != nil:
 			return err
 		case entry.IsDir() && slices.Contains([]string{
-			"__pycache__", "dist", "node_modules", "test", "testdata",
+			"__pycache__", "dist", "node_modules", "nodetest", "test", "testdata",
 		}, entry.Name()):
 			return fs.SkipDir
 		case slices.Contains([]string{".go", ".py", ".ts", ".service"}, path.Ext(file)) &&

@@ -14,70 +14,74 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// componentRules checks the components of the node manager. A component is a struct of the package to which a field of
-// Node points. The order of Node's fields is the order of the layers.
-type componentRules struct {
+// nodeCode is the type-checked code of the node manager's packages, without their tests.
+//
+// A component is a struct that embeds *kernel.Shared, or to which its package's struct Components points. The structs
+// named Components only list components, and are none themselves.
+type nodeCode struct {
+	structs   []*types.Named
+	functions []function
+	owner     map[*types.Var]*types.Named // the component of each field that belongs to one
 	files     *token.FileSet
-	pkg       *types.Package
-	info      *types.Info
-	node      *types.Named
-	functions []*ast.FuncDecl
-	// layer maps each component to its position among Node's fields, and owner maps each field of a component to that
-	// component.
-	layer      map[*types.Named]int
-	owner      map[*types.Var]*types.Named
-	violations []string
 }
 
-// wiringFile creates the components, and so may set their fields.
+// function is a function or a method, with the package that declares it.
+type function struct {
+	*ast.FuncDecl
+
+	pkg *packages.Package
+}
+
+// receiver returns the type of which fn is a method, or nil.
+func (fn function) receiver() *types.Named {
+	if fn.Recv == nil {
+		return nil
+	}
+	return namedType(fn.pkg.TypesInfo.TypeOf(fn.Recv.List[0].Type))
+}
+
+// wiringFile creates the components of a package, and so may set their fields.
 const wiringFile = "components.go"
 
-// nodeTakers lists the functions that take a *Node in order to create it.
-var nodeTakers = []string{"newNode", "openPool"}
-
-// isComponent reports whether a field of Node points to a component, which may belong to another package of the module.
-func isComponent(field *types.Var) bool {
-	_, isPointer := field.Type().(*types.Pointer)
-	return isPointer && !field.Embedded() && field.Type().String() != "*time.Timer"
-}
-
-// newComponentRules finds the components and the functions of a type-checked package.
-func newComponentRules(files *token.FileSet, pkg *types.Package, info *types.Info, syntax []*ast.File) *componentRules {
-	r := &componentRules{
-		files: files, pkg: pkg, info: info, node: namedType(pkg.Scope().Lookup("Node").Type()),
-		layer: make(map[*types.Named]int), owner: make(map[*types.Var]*types.Named),
-	}
-	for i, field := range fieldsOf(r.node) {
-		if c := namedType(field.Type()); c != nil && c.Obj().Pkg() == pkg && isComponent(field) &&
-			len(fieldsOf(c)) > 0 {
-			r.layer[c] = i
-			for _, own := range fieldsOf(c) {
-				r.owner[own] = c
+// newNodeCode finds the structs, the components and the functions of some packages.
+func newNodeCode(loaded []*packages.Package) *nodeCode {
+	c := &nodeCode{files: loaded[0].Fset, owner: make(map[*types.Var]*types.Named)}
+	for _, p := range loaded {
+		for _, name := range p.Types.Scope().Names() {
+			declared, ok := p.Types.Scope().Lookup(name).(*types.TypeName)
+			if ok && !declared.IsAlias() && len(fieldsOf(declared.Type())) > 0 {
+				c.structs = append(c.structs, namedType(declared.Type()))
+			}
+		}
+		for _, f := range p.Syntax {
+			for _, d := range f.Decls {
+				if fn, ok := d.(*ast.FuncDecl); ok {
+					c.functions = append(c.functions, function{fn, p})
+				}
 			}
 		}
 	}
-	for _, f := range syntax {
-		for _, d := range f.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok {
-				r.functions = append(r.functions, fn)
+	for _, s := range c.structs {
+		if isComponent(s) {
+			for _, field := range fieldsOf(s) {
+				c.owner[field] = s
 			}
 		}
 	}
-	return r
+	return c
 }
 
-// checkComponents returns one sentence for each violation of the rules on pointers and fields.
-func (r *componentRules) checkComponents() []string {
-	r.checkPointers()
-	for _, fn := range r.functions {
-		r.checkFunction(fn)
+func isComponent(s *types.Named) bool {
+	if s.Obj().Name() == "Components" {
+		return false
 	}
-	return r.violations
-}
-
-// mentionsRoutes reports whether t mentions clusterRoutes. Its functions lead to Node, so only Node may have it.
-func (r *componentRules) mentionsRoutes(t types.Type) bool {
-	return mentions(t, namedType(r.pkg.Scope().Lookup("clusterRoutes").Type()))
+	embedsShared := slices.ContainsFunc(fieldsOf(s), func(field *types.Var) bool {
+		return field.Embedded() && types.TypeString(field.Type(), (*types.Package).Name) == "*kernel.Shared"
+	})
+	list := s.Obj().Pkg().Scope().Lookup("Components")
+	return embedsShared || list != nil && slices.ContainsFunc(fieldsOf(list.Type()), func(field *types.Var) bool {
+		return !field.Embedded() && namedType(field.Type()) == s
+	})
 }
 
 // namedType returns the named type that t is or points to, or nil.
@@ -89,6 +93,9 @@ func namedType(t types.Type) *types.Named {
 	return named
 }
 
+// qualifiedName returns a name such as "kernel.Job".
+func qualifiedName(t *types.Named) string { return t.Obj().Pkg().Name() + "." + t.Obj().Name() }
+
 // fieldsOf returns the fields of a struct type, and nothing for any other type.
 func fieldsOf(t types.Type) []*types.Var {
 	if s, ok := t.Underlying().(*types.Struct); ok {
@@ -97,156 +104,146 @@ func fieldsOf(t types.Type) []*types.Var {
 	return nil
 }
 
-func (r *componentRules) report(pos token.Pos, format string, args ...any) {
-	at := r.files.Position(pos)
-	r.violations = append(r.violations,
-		fmt.Sprintf("%s:%d: ", filepath.Base(at.Filename), at.Line)+fmt.Sprintf(format, args...))
+// exportedFields returns one sentence for each field that a component exports, unless that field is embedded.
+func (c *nodeCode) exportedFields() (violations []string) {
+	for _, s := range c.structs {
+		for _, field := range fieldsOf(s) {
+			if c.owner[field] != nil && field.Exported() && !field.Embedded() {
+				violations = append(violations, fmt.Sprintf("%s exports the field %s", qualifiedName(s), field.Name()))
+			}
+		}
+	}
+	return violations
 }
 
-// checkPointers checks that no struct holds a Node, and that a component points only to lower components.
-func (r *componentRules) checkPointers() {
-	for _, name := range r.pkg.Scope().Names() {
-		declared, ok := r.pkg.Scope().Lookup(name).(*types.TypeName)
-		if !ok {
+// foreignUses returns one sentence for each use of a component's field outside the methods of that component.
+func (c *nodeCode) foreignUses() (violations []string) {
+	for _, fn := range c.functions {
+		if filepath.Base(c.files.Position(fn.Pos()).Filename) == wiringFile {
 			continue
 		}
-		from, inLayer := r.layer[namedType(declared.Type())]
-		for _, field := range fieldsOf(declared.Type()) {
-			if mentions(field.Type(), r.node) {
-				r.report(field.Pos(), "%s holds a Node", name)
-			} else if name != "Node" && r.mentionsRoutes(field.Type()) {
-				r.report(field.Pos(), "%s holds the routes of Node", name)
-			} else if to, ok := r.layer[namedType(field.Type())]; ok && inLayer && to >= from {
-				r.report(field.Pos(), "%s points to %s, which is not a lower component", name,
-					namedType(field.Type()).Obj().Name())
+		for node := range ast.Preorder(fn.FuncDecl) {
+			s, ok := node.(*ast.SelectorExpr)
+			if !ok {
+				continue
+			}
+			field, _ := fn.pkg.TypesInfo.Uses[s.Sel].(*types.Var)
+			if owner := c.owner[field]; owner != nil && owner != fn.receiver() {
+				at := c.files.Position(s.Sel.Pos())
+				violations = append(violations, fmt.Sprintf("%s:%d: %s uses the field %s of %s",
+					filepath.Base(at.Filename), at.Line, fn.Name.Name, field.Name(), qualifiedName(owner)))
 			}
 		}
 	}
+	return violations
 }
 
-// mentions reports whether t is target, or a pointer, container or generic type of it.
-func mentions(t types.Type, target *types.Named) bool {
-	switch x := t.(type) {
-	case *types.Named:
-		return x == target || slices.ContainsFunc(slices.Collect(x.TypeArgs().Types()), func(arg types.Type) bool {
-			return mentions(arg, target)
-		})
-	case interface{ Elem() types.Type }:
-		return mentions(x.Elem(), target)
-	default:
-		return false
-	}
-}
-
-// checkFunction checks that a function takes no Node, and uses no field of a component unless it is a method of that
-// component.
-func (r *componentRules) checkFunction(fn *ast.FuncDecl) {
-	var receiver *types.Named
-	if fn.Recv != nil {
-		receiver = namedType(r.info.TypeOf(fn.Recv.List[0].Type))
-	}
-	for _, parameter := range fn.Type.Params.List {
-		if mentions(r.info.TypeOf(parameter.Type), r.node) &&
-			(receiver != nil || !slices.Contains(nodeTakers, fn.Name.Name)) {
-			r.report(parameter.Pos(), "%s takes a Node", fn.Name.Name)
-		} else if r.mentionsRoutes(r.info.TypeOf(parameter.Type)) {
-			r.report(parameter.Pos(), "%s takes the routes of Node", fn.Name.Name)
-		}
-	}
-	if filepath.Base(r.files.Position(fn.Pos()).Filename) == wiringFile {
-		return
-	}
-	for node := range ast.Preorder(fn) {
-		if s, ok := node.(*ast.SelectorExpr); ok {
-			field, _ := r.info.Uses[s.Sel].(*types.Var)
-			if owner := r.owner[field]; owner != nil && owner != receiver {
-				r.report(s.Sel.Pos(), "%s uses the field %s of %s", fn.Name.Name, field.Name(), owner.Obj().Name())
-			}
-		}
-	}
-}
-
-// loadNodeManager type-checks the node manager once for all tests.
+// loadNodeManager type-checks the node manager once for all tests. The packages are loaded together, so a field is the
+// same object in all of them.
 var loadNodeManager = sync.OnceValues(func() ([]*packages.Package, error) {
+	var patterns []string
+	for _, dir := range nodeDirs() {
+		patterns = append(patterns, "./"+dir)
+	}
 	return packages.Load(&packages.Config{
 		Dir: moduleRoot, Mode: packages.NeedName | packages.NeedSyntax | packages.NeedTypes | packages.NeedTypesInfo,
-	}, "./nodemanager/service")
+	}, patterns...)
 })
 
-// nodeManager returns the rules for the real node manager.
-func nodeManager(t *testing.T) *componentRules {
+// nodeManager returns the code of the real node manager.
+func nodeManager(t *testing.T) *nodeCode {
 	t.Helper()
 	loaded, err := loadNodeManager()
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := loaded[0]
-	if len(p.Errors) > 0 {
-		t.Fatal(p.Errors)
+	for _, p := range loaded {
+		if len(p.Errors) > 0 {
+			t.Fatal(p.Errors)
+		}
 	}
-	r := newComponentRules(p.Fset, p.Types, p.TypesInfo, p.Syntax)
-	if len(r.layer) < 20 {
-		t.Fatalf("only %d components were found", len(r.layer))
+	c := newNodeCode(loaded)
+	withComponents := make(map[string]bool)
+	for _, component := range c.owner {
+		withComponents[component.Obj().Pkg().Name()] = true
 	}
-	return r
+	for _, p := range loaded {
+		if !withComponents[p.Name] && p.Name != "runtimeenv" {
+			t.Fatalf("no component of package %s was found", p.Name)
+		}
+	}
+	return c
 }
 
-// fixture returns the rules for a package of two files, node.go and the wiring file. It adds the package clauses.
-func fixture(t *testing.T, node, wiring string) *componentRules {
+// onlyImport is an importer that knows one package.
+type onlyImport struct{ pkg *types.Package }
+
+func (o onlyImport) Import(string) (*types.Package, error) { return o.pkg, nil }
+
+// fixture returns the code of two packages. Package kernel has the files kernel.go and the wiring file. Package upper
+// has upper.go, and may import kernel. fixture adds the package clauses.
+func fixture(t *testing.T, kernel, wiring, upper string) *nodeCode {
 	t.Helper()
 	files := token.NewFileSet()
-	var syntax []*ast.File
-	for _, f := range [][2]string{{"node.go", node}, {wiringFile, wiring}} {
-		parsed, err := parser.ParseFile(files, f[0], "package service"+f[1], parser.SkipObjectResolution)
-		if err != nil {
+	check := func(name string, imports types.Importer, sources ...[2]string) *packages.Package {
+		p := &packages.Package{Fset: files, TypesInfo: &types.Info{
+			Types: make(map[ast.Expr]types.TypeAndValue), Uses: make(map[*ast.Ident]types.Object),
+			Selections: make(map[*ast.SelectorExpr]*types.Selection),
+		}}
+		for _, f := range sources {
+			parsed, err := parser.ParseFile(files, f[0], "package "+name+f[1], parser.SkipObjectResolution)
+			if err != nil {
+				t.Fatal(err)
+			}
+			p.Syntax = append(p.Syntax, parsed)
+		}
+		var err error
+		if p.Types, err = (&types.Config{Importer: imports}).Check(name, files, p.Syntax, p.TypesInfo); err != nil {
 			t.Fatal(err)
 		}
-		syntax = append(syntax, parsed)
+		return p
 	}
-	info := &types.Info{
-		Types: make(map[ast.Expr]types.TypeAndValue), Uses: make(map[*ast.Ident]types.Object),
-		Selections: make(map[*ast.SelectorExpr]*types.Selection),
+	low := check("kernel", nil, [2]string{"kernel.go", kernel}, [2]string{wiringFile, wiring})
+	return newNodeCode([]*packages.Package{low, check("upper", onlyImport{low.Types}, [2]string{"upper.go", upper})})
+}
+
+func TestComponentsExportNoField(t *testing.T) {
+	t.Parallel()
+	for _, violation := range nodeManager(t).exportedFields() {
+		t.Errorf("%s: give the component a method instead", violation)
 	}
-	pkg, err := new(types.Config).Check("service", files, syntax, info)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return newComponentRules(files, pkg, info, syntax)
 }
 
 func TestComponentsOwnTheirFields(t *testing.T) {
 	t.Parallel()
-	for _, violation := range nodeManager(t).checkComponents() {
-		t.Errorf("%s: add a method to the component, or an interface beside the caller", violation)
+	for _, violation := range nodeManager(t).foreignUses() {
+		t.Errorf("%s: add a method to the component", violation)
 	}
 }
 
 func TestComponentViolationsAreFound(t *testing.T) {
 	t.Parallel()
-	r := fixture(t, `
-type Node struct { *shared; low *low; high *high; cluster clusterRoutes }
-type shared struct{ id int }
-type low struct { *shared; count int; up *high }
-type high struct { *shared; low *low }
-type record struct{ nodes []*Node }
-func (l *low) add() { l.count += l.id }
-func (h *high) add() { h.low.add(); h.low.count += h.id }
-func (h *high) close(*Node) {}
-func newNode(*Node) {}
-func (n *Node) route() { n.high.add(); n.high.low.add() }
-type clusterRoutes struct{ start func() }
-type router struct{ routes *clusterRoutes }
-func (l *low) start(clusterRoutes) {}`, "\nfunc (n *Node) wire() { n.low.count = 1 }")
-	want := []string{
-		"node.go:4: low points to high, which is not a lower component",
-		"node.go:6: record holds a Node",
-		"node.go:13: router holds the routes of Node",
-		"node.go:8: add uses the field count of low",
-		"node.go:9: close takes a Node",
-		"node.go:11: route uses the field low of high",
-		"node.go:14: start takes the routes of Node",
+	c := fixture(t, `
+type Shared struct{ ID int }
+type Components struct { *Shared; Low *Low; Plain *Plain }
+type Low struct { *Shared; count int }
+type Plain struct{ Size int }
+type Record struct{ Name string }
+func (l *Low) Add() { l.count += l.ID }
+func (p *Plain) add(l *Low) { l.Add(); l.count += l.ID }`, `
+func New(c *Components) { c.Low.count = 1 }`, `
+import "kernel"
+type High struct { *kernel.Shared; Low *kernel.Low }
+func (h *High) add(r *kernel.Record) { h.Low.Add(); r.Name = "" }
+func route(h *High) { h.Low.Add() }`)
+	want := []string{"kernel.Plain exports the field Size", "upper.High exports the field Low"}
+	if got := c.exportedFields(); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := r.checkComponents(); !slices.Equal(got, want) {
+	want = []string{
+		"kernel.go:8: add uses the field count of kernel.Low", "upper.go:5: route uses the field Low of upper.High",
+	}
+	if got := c.foreignUses(); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

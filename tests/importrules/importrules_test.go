@@ -138,6 +138,33 @@ var violations = []violation{
 		},
 	},
 	{
+		rule: "the node manager's packages import only what their table allows", name: "upwards and sideways",
+		files: map[string]string{
+			"nodemanager/cluster/c.go":       "cluster ./nodemanager/service ./nodemanager/cluster/peers",
+			"nodemanager/cluster/peers/p.go": "peers ./nodemanager/execution ./nodemanager/service ./nodemanager/view",
+			"nodemanager/kernel/k.go":        "kernel ./nodemanager/runtimeenv ./nodemanager/scheduler",
+			"nodemanager/kernel/k_test.go":   "kernel_test ./nodemanager/cluster",
+			"nodemanager/nodetest/n.go":      "nodetest ./nodemanager/cluster",
+			"nodemanager/service/s.go":       "service ./nodemanager/view ./nodemanager/cluster/peers",
+			"nodemanager/spill/s.go":         "spill ./nodemanager/kernel",
+		},
+		want: []string{
+			"nodemanager/cluster/peers/p.go imports nodemanager/service",
+			"nodemanager/cluster/peers/p.go imports nodemanager/view",
+			"nodemanager/service/s.go imports nodemanager/cluster/peers",
+			"nodemanager/spill/s.go imports nodemanager/kernel",
+		},
+	},
+	{
+		rule: "nothing imports programs, examples or test helpers", name: "the node manager's harness",
+		files: map[string]string{
+			"agent/a.go":                   "agent ./nodemanager/nodetest",
+			"nodemanager/kernel/k_test.go": "kernel_test ./nodemanager/nodetest",
+			"nodemanager/nodetest/n.go":    "nodetest ./tests/framework/memconn",
+		},
+		want: []string{"agent/a.go imports nodemanager/nodetest"},
+	},
+	{
 		rule: "imports run one way", name: "the dashboard's exception is for one import",
 		files: map[string]string{"clients/go/mobula/dashboard/d.go": "dashboard ./services/dashboard ./services/serve"},
 		want:  []string{"clients/go/mobula/dashboard/d.go imports services/serve"},

@@ -26,7 +26,7 @@ func TestOnlyPackageWaitPollsConditions(t *testing.T) {
 	}
 	var found []string
 	for _, f := range m.files {
-		if !f.test && !within(f.dir, "tests/framework") {
+		if !f.test && !withinAny(f.dir, "tests/framework", nodeTestDir) {
 			continue
 		}
 		src, err := fs.ReadFile(fsys, f.path)

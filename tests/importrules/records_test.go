@@ -11,16 +11,16 @@ import (
 	"testing"
 )
 
-// recordRules checks that each field of the node manager's records has one writer. A record is any struct of the
-// package that is not a component. A writer is a type with all its methods, or a function without a receiver.
+// recordRules checks that each field of the node manager's records has one writer. A record is any struct of its
+// packages that is not a component. A writer is a type with all its methods, or a function without a receiver.
 //
 // A composite literal creates a record, and is not a write. The check does not follow a map or a slice into another
-// variable. A struct of another package may also be changed by that package, through its methods or its address.
+// variable. A struct of any other package may also be changed by that package, through its methods or its address.
 type recordRules struct {
-	info    *types.Info
-	names   map[*types.Var]string      // "record.field" for each field of a record
+	names   map[*types.Var]string      // "package.Record.field" for each field of a record
 	writers map[string]map[string]bool // the writers of each field, by the field's name
 	writer  string                     // the writer whose code is being read
+	info    *types.Info                // the types of that code
 }
 
 // mutators lists the functions that change the map or the slice that is their first argument.
@@ -30,23 +30,21 @@ var mutators = []string{
 }
 
 // findWriters returns the writers of each field of a record.
-func findWriters(c *componentRules) *recordRules {
-	r := &recordRules{info: c.info, names: make(map[*types.Var]string), writers: make(map[string]map[string]bool)}
-	for _, name := range c.pkg.Scope().Names() {
-		if declared, ok := c.pkg.Scope().Lookup(name).(*types.TypeName); ok {
-			for _, field := range fieldsOf(declared.Type()) {
-				if c.owner[field] == nil {
-					r.names[field] = name + "." + field.Name()
-				}
+func findWriters(c *nodeCode) *recordRules {
+	r := &recordRules{names: make(map[*types.Var]string), writers: make(map[string]map[string]bool)}
+	for _, s := range c.structs {
+		for _, field := range fieldsOf(s) {
+			if c.owner[field] == nil {
+				r.names[field] = qualifiedName(s) + "." + field.Name()
 			}
 		}
 	}
 	for _, fn := range c.functions {
-		r.writer = fn.Name.Name + "()"
-		if fn.Recv != nil {
-			r.writer = localTypeName(fn.Recv.List[0].Type)
+		r.info, r.writer = fn.pkg.TypesInfo, fn.pkg.Types.Name()+"."+fn.Name.Name+"()"
+		if receiver := fn.receiver(); receiver != nil {
+			r.writer = qualifiedName(receiver)
 		}
-		for node := range ast.Preorder(fn) {
+		for node := range ast.Preorder(fn.FuncDecl) {
 			r.visit(node)
 		}
 	}
@@ -127,8 +125,8 @@ func (r *recordRules) fieldName(e ast.Expr) string {
 	}
 }
 
-// nameWithin names a field of the struct that is stored in the field outer. A field of another package is named by its
-// path from the record, such as "task.Task.Run".
+// nameWithin names a field of the struct that is stored in the field outer. A field of a package outside nodePackages
+// is named by its path from the record, such as "kernel.Task.Task.Run".
 func (r *recordRules) nameWithin(outer string, field *types.Var) string {
 	if r.names[field] != "" || outer == "" {
 		return r.names[field]
@@ -168,8 +166,8 @@ func TestEachFieldOfARecordHasOneWriter(t *testing.T) {
 		t.Errorf("%s: give the change a method on the record, or on the component that owns the field", violation)
 	}
 	for _, name := range []string{
-		"job.driver", "actor.killed", "link.session", "task.Task.Run", "template.uses", "session.job", "worker.killed",
-		"clusterRoutes.start",
+		"kernel.Job.Driver", "kernel.Actor.Killed", "kernel.Link.Session", "kernel.Task.Task.Run",
+		"kernel.Template.Uses", "kernel.Session.Job", "kernel.Worker.Killed", "kernel.Cluster.Objects",
 	} {
 		if len(r.writers[name]) == 0 {
 			t.Errorf("no writer of %s was found", name)
@@ -180,7 +178,7 @@ func TestEachFieldOfARecordHasOneWriter(t *testing.T) {
 func TestSecondWritersAreFound(t *testing.T) {
 	t.Parallel()
 	const source = `
-type Node struct { low *low; cluster routes }
+type Components struct{ low *low }
 type routes struct{ start func() }
 type low struct{ id int }
 type job struct { budget; count int; names map[int]int; list []int; state struct{ ended bool } }
@@ -214,12 +212,27 @@ func (j *job) changeAgain() { j.count++ }
 		for writer, declaration := range map[string]string{"low": "func (l *low) use(", "use()": "func use(l *low, "} {
 			var want []string
 			for field := range strings.FieldsSeq(fields) {
-				want = append(want, field+" is written by job and "+writer)
+				want = append(want, "kernel."+field+" is written by kernel.job and kernel."+writer)
 			}
-			c := fixture(t, source+declaration+"j *job, r *routes) { "+statement+" }", "")
+			c := fixture(t, source+declaration+"j *job, r *routes) { "+statement+" }", "", "")
 			if got := findWriters(c).violations(); !slices.Equal(got, want) {
 				t.Errorf("%s: got %q, want %q", statement, got, want)
 			}
 		}
+	}
+}
+
+func TestASecondWriterInAnotherPackageIsFound(t *testing.T) {
+	t.Parallel()
+	c := fixture(t, `
+type Job struct{ Count int }
+type Table struct{}
+func (Table) add(j *Job) { j.Count++ }`, "", `
+import "kernel"
+type Table struct{}
+func (Table) add(j *kernel.Job) { j.Count++ }`)
+	want := []string{"kernel.Job.Count is written by kernel.Table and upper.Table"}
+	if got := findWriters(c).violations(); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

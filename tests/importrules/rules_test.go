@@ -19,6 +19,7 @@ type rule struct {
 var rules = []rule{
 	{"control plane and node manager meet only through gen", meetOnlyThroughGen},
 	{"imports run one way", importsRunOneWay},
+	{"the node manager's packages import only what their table allows", nodeImportsFollowTable},
 	{"a service imports only the Go client, gen and internal", servicesStayOutside},
 	{"pure packages import only pure packages", pure},
 	{"the Go client links the node role in one file", clientLinksNodeOnce},
@@ -36,6 +37,9 @@ var rules = []rule{
 // serverDirs hold the code of nodes, servers and services. Only one file of the Go client may link any of it into a
 // user's program.
 var serverDirs = []string{"agent", "controlplane", "nodemanager", "services", "cmd"}
+
+// testDirs hold the code that only tests use, whatever the names of its files.
+var testDirs = []string{"tests", nodeTestDir}
 
 func meetOnlyThroughGen(m *module) []string {
 	var bad []string
@@ -296,7 +300,7 @@ func internalUsers(m *module) []string {
 	}
 	for _, f := range m.files {
 		for _, dir := range f.local {
-			if of, ok := users[dir]; ok && !f.test && f.dir != dir && !within(f.dir, "tests") {
+			if of, ok := users[dir]; ok && !f.test && f.dir != dir && !withinAny(f.dir, testDirs...) {
 				of[component(f.dir)] = true
 			}
 		}
@@ -413,8 +417,8 @@ func endsAreNotImported(m *module) []string {
 	for _, f := range m.files {
 		for _, dir := range f.local {
 			switch {
-			case within(dir, "tests") && !f.test && !within(f.dir, "tests"):
-				bad = append(bad, fmt.Sprintf("%s imports %s: only tests import what is below tests", f.path, dir))
+			case withinAny(dir, testDirs...) && !f.test && !withinAny(f.dir, testDirs...):
+				bad = append(bad, fmt.Sprintf("%s imports %s: only tests import the helpers of tests", f.path, dir))
 			case withinAny(dir, "cmd", "examples") && program(dir) != program(f.dir):
 				bad = append(bad, fmt.Sprintf("%s imports %s: a program is not a library", f.path, dir))
 			}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -17,10 +18,12 @@ import (
 // methodsMax is how many methods a type may have. A type that nears the limit has a second job.
 const methodsMax = 60
 
-// methodLimits holds the exceptions to methodsMax. Node only wires and routes. The pure state machines have a method
-// for every event.
+// methodLimits holds the exceptions to methodsMax. Node only assembles, and router only routes. The pure state machines
+// have a method for every event.
 var methodLimits = map[string]int{
 	"nodemanager/service.Node":        40,
+	"nodemanager/service.router":      40,
+	"nodemanager/cluster.Node":        40,
 	"nodemanager/scheduler.Scheduler": 110,
 	"nodemanager/lifecycle.Machine":   110,
 	"nodemanager/objectstore.Store":   110,
@@ -30,14 +33,14 @@ var methodLimits = map[string]int{
 // fieldLimits holds the records that many components share. What one component keeps in such a record belongs in one
 // struct field.
 var fieldLimits = map[string]int{
-	"nodemanager/service.job": 20, "nodemanager/service.actor": 20, "nodemanager/service.template": 20,
+	"nodemanager/kernel.Job": 20, "nodemanager/kernel.Actor": 20, "nodemanager/kernel.Template": 20,
 }
 
 // typeSize describes a named type. A method that is declared for several platforms counts once.
 type typeSize struct {
 	methods  map[string]bool
 	fields   int
-	embedded []string // the embedded types of the same package
+	embedded []string // the embedded types of the same package, and those of nodePackages
 }
 
 // typeSizes maps "directory.Name" to the size of a type.
@@ -77,12 +80,27 @@ func (s typeSizes) add(dir string, syntax *ast.File) {
 				size.fields = fields.Fields.NumFields()
 				for _, field := range fields.Fields.List {
 					if len(field.Names) == 0 {
-						size.embedded = append(size.embedded, dir+"."+localTypeName(field.Type))
+						size.embedded = append(size.embedded, embeddedName(dir, field.Type))
 					}
 				}
 			}
 		}
 	}
+}
+
+// embeddedName returns the key in typeSizes of a type that a struct of a directory embeds.
+func embeddedName(dir string, e ast.Expr) string {
+	if pointer, ok := e.(*ast.StarExpr); ok {
+		e = pointer.X
+	}
+	if s, ok := e.(*ast.SelectorExpr); ok && within(dir, "nodemanager") {
+		for _, other := range nodeDirs() {
+			if path.Base(other) == localTypeName(s.X) {
+				return other + "." + s.Sel.Name
+			}
+		}
+	}
+	return dir + "." + localTypeName(e)
 }
 
 // localTypeName returns the name of a receiver's type or an embedded type. It returns "" for a type of another package.
@@ -172,15 +190,16 @@ func TestLargeTypesAreFound(t *testing.T) {
 	}
 	got := measureTypes(t, fstest.MapFS{
 		"go.mod": {Data: []byte("module example.com/m\n")},
-		"nodemanager/service/a.go": source("type Node struct{ *base }", withMethods("Node", 40),
+		"nodemanager/service/a.go": source("type Node struct{ *base; *kernel.Shared }", withMethods("Node", 39),
 			withMethods("base", 1), withMethods("fits", 60)),
 		"nodemanager/service/a_darwin.go": source(withMethods("fits", 60), withMethods("large", 61)),
 		"nodemanager/service/a_test.go":   source(withMethods("fake", 61)),
-		"nodemanager/service/job.go":      source("type job struct{", strings.Repeat("_, _, _ int\n", 7), "}"),
+		"nodemanager/kernel/job.go":       source("type Job struct{", strings.Repeat("_, _, _ int\n", 7), "}"),
+		"nodemanager/kernel/shared.go":    source(withMethods("Shared", 1)),
 	}).oversized()
 	want := []string{
+		"nodemanager/kernel.Job has 21 fields, and may have 20",
 		"nodemanager/service.Node has 41 methods, and may have 40",
-		"nodemanager/service.job has 21 fields, and may have 20",
 		"nodemanager/service.large has 61 methods, and may have 60",
 	}
 	if !slices.Equal(got, want) {

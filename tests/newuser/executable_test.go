@@ -24,22 +24,44 @@ const (
 	growthWithoutNote = 1.05
 )
 
-func TestAProgramLinksTheListedPackages(t *testing.T) {
-	t.Parallel()
-	list := exec.Command(
-		"go",
-		"list",
-		"-deps",
-		"-f",
-		"{{if not .Standard}}{{.ImportPath}}{{end}}",
-		"../../examples/hello",
-	)
+// notEmbedded lists the folders below nodemanager that an embedded node never runs.
+var notEmbedded = []string{"bundleplan", "channel", "cluster", "location", "nodetest", "ownertransfer", "standby"}
+
+// linkedPackages returns the packages that a small program links, without those of the standard library.
+func linkedPackages(t *testing.T) []string {
+	t.Helper()
+	const format = "{{if not .Standard}}{{.ImportPath}}{{end}}"
+	list := exec.Command("go", "list", "-deps", "-f", format, "../../examples/hello")
 	list.Env, list.Stderr = append(os.Environ(), "GOOS=linux", "GOARCH=amd64"), t.Output()
 	output, err := list.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	linked := slices.Sorted(strings.FieldsSeq(string(output)))
+	return slices.Sorted(strings.FieldsSeq(string(output)))
+}
+
+func TestAProgramLinksNothingOfTheCluster(t *testing.T) {
+	t.Parallel()
+	const nodeManager = "github.com/mobula-dev/mobula/nodemanager/"
+	linked := linkedPackages(t)
+	if !slices.Contains(linked, nodeManager+"service") {
+		t.Fatalf("the program has no embedded node: it links %q", linked)
+	}
+	for _, folder := range notEmbedded {
+		if _, err := os.Stat("../../nodemanager/" + folder); err != nil {
+			t.Error(err)
+		}
+		for _, p := range linked {
+			if strings.HasPrefix(p+"/", nodeManager+folder+"/") {
+				t.Errorf("every user's program links %s: a node must reach it through kernel.Cluster", p)
+			}
+		}
+	}
+}
+
+func TestAProgramLinksTheListedPackages(t *testing.T) {
+	t.Parallel()
+	linked := linkedPackages(t)
 	if *update {
 		if err := os.WriteFile(linkedPackagesFile, []byte(strings.Join(linked, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)

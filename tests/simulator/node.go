@@ -15,6 +15,8 @@ import (
 	"github.com/mobula-dev/mobula/agent/heartbeat"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/service"
@@ -35,7 +37,7 @@ type node struct {
 	name    string
 	machine *machine
 	ref     *mobulav1.NodeRef
-	manager *service.Node
+	manager *cluster.Node
 	state   *stateapi.Server
 	client  *serverClient
 	control *failover.Conn
@@ -96,7 +98,8 @@ func startNode(m *machine) *node {
 	must(err)
 	log := slog.New(logHandler{w.history.trace, n.name})
 	drained := func(string) { n.stop() }
-	cfg := service.Config{
+	cfg := kernel.Config{
+		InMemory:       true,
 		NodeID:         self,
 		Epoch:          n.ref.GetEpoch(),
 		Hostname:       "host",
@@ -117,11 +120,11 @@ func startNode(m *machine) *node {
 		CollectHandles: true,
 	}
 	heartbeat.Configure(&cfg, scenario.Lease)
-	n.manager, err = service.NewSimulated(cfg, service.Simulation{OpenPool: n.pool.open, InMemory: true})
+	n.manager, err = cluster.NewSimulated(cfg, &service.Simulation{OpenPool: n.pool.open}, nil)
 	must(err)
 	n.state = stateapi.New(stateapi.Config{Shutdown: drained, MayLeave: func(context.Context) error { return nil }})
 	n.manager.AttachState(n.state)
-	service.FindActorCycles(n.manager.Membership())
+	n.manager.FindActorCycles()
 	var ctx context.Context
 	ctx, n.stopHeartbeats = context.WithCancel(context.Background())
 	go n.sendHeartbeats(ctx, log)
@@ -221,7 +224,7 @@ func (n *node) drain() {
 	}()
 }
 
-// Dial implements service.Network.
+// Dial implements kernel.Network.
 func (n *node) Dial(ctx context.Context, to id.Node, _, protocol string) (net.Conn, error) {
 	w := n.machine.world
 	return w.wiring.dial(ctx, n,
@@ -230,7 +233,7 @@ func (n *node) Dial(ctx context.Context, to id.Node, _, protocol string) (net.Co
 
 // serve serves a connection from another node until it closes.
 func (n *node) serve(nc *network.Conn, from *node, protocol string) {
-	if protocol != service.ProtocolState {
+	if protocol != kernel.ProtocolState {
 		_ = n.manager.ServeNode(nc, from.machine.id(), protocol) // The trace shows why the connection has ended.
 		_ = nc.Close()                                           // It cannot fail.
 		return

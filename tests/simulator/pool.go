@@ -12,8 +12,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/takeover"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/nodemanager/workers"
 )
 
 // workerStartMax is the longest time that a worker takes to start, and workerKillMax the longest time that it takes to
@@ -21,16 +22,16 @@ import (
 const workerStartMax, workerKillMax = 30 * time.Millisecond, 2 * time.Millisecond
 
 // pool starts the workers of a node, and kills them when their lease expires, as a guard does. It implements
-// service.Processes.
+// workers.Pool.
 type pool struct {
 	node    *node
-	notify  func(service.Process, *workerpool.ExitReason)
+	notify  func(kernel.Process, *workerpool.ExitReason)
 	workers []*child
 	guard   *time.Timer
 	closed  bool
 }
 
-// child is a worker, as its node sees it. It implements service.Process.
+// child is a worker, as its node sees it. It implements kernel.Process.
 type child struct {
 	process *process
 	id      id.Worker
@@ -47,12 +48,12 @@ func (*child) Served()                   {}
 func (*child) Orphaned() bool            { return false }
 func (*child) Signal()                   {}
 
-func (p *pool) open(notify func(service.Process, *workerpool.ExitReason)) service.Processes {
+func (p *pool) open(notify func(kernel.Process, *workerpool.ExitReason)) workers.Pool {
 	p.notify = notify
 	return p
 }
 
-func (p *pool) Start(_ context.Context, spec workerpool.Spec) (service.Process, error) {
+func (p *pool) Start(_ context.Context, spec workerpool.Spec) (kernel.Process, error) {
 	w := p.node.machine.world
 	if p.closed || p.node.exited != 0 {
 		return nil, workerpool.ErrClosed

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/wire"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/tests/simulator/network"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
@@ -166,7 +166,7 @@ func (wr *wiring) accept(from, to *node, protocol string, forth, back *network.Q
 			h.trace.add(Messages, "%v: %s connection %d to %v has ended: %v", c.nodes[i], protocol,
 				number, c.nodes[1-i], err)
 		}
-		if protocol == service.ProtocolSession {
+		if protocol == kernel.ProtocolSession {
 			peer := fmt.Sprintf("%v (connection %d)", c.nodes[i], number)
 			end.Framed = true
 			end.OnWrite = func(data []byte) {

@@ -17,7 +17,7 @@ _SHOWN_PACKAGES = 15
 _GO_MODULE = "github.com/mobula-dev/mobula/"
 _GO_BLOCK = re.compile(r"(.+):(\d+)\.\d+,(\d+)\.\d+ (\d+) (\d+)")
 # Tests, examples, tools and generated code are left out of the report.
-_NOT_PRODUCT = re.compile(r"^(tests|examples|tools)/|(^|/)(_?gen|testdata)/|_gen\.go$")
+_NOT_PRODUCT = re.compile(r"^(tests|examples|tools|nodemanager/nodetest)/|(^|/)(_?gen|testdata)/|_gen\.go$")
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ MODULE/agent/a.go:12.1,12.9 4 0
 MODULE/internal/id/id.go:1.1,2.2 2 1
 MODULE/gen/v1/a.pb.go:1.1,2.2 9 0
 MODULE/tests/framework/wait/wait.go:1.1,2.2 9 0
+MODULE/nodemanager/nodetest/node.go:1.1,2.2 9 0
 example.com/app/main.go:1.1,2.2 9 0
 """.replace("MODULE", "github.com/mobula-dev/mobula")
 LCOV = "SF:src/a.ts\nDA:1,3\nDA:2,0\nDA:3,0\nDA:4,1\nend_of_record\nSF:src/gen/a_pb.ts\nDA:1,0\nend_of_record\n"

@@ -124,6 +124,7 @@ def test_the_stage_of_a_go_package_depends_on_all_that_its_tests_import(rules, p
             {"test", "race-test", "libraries-test", "lint", "kubernetes-test"},
             {"dashboard-lint", "simulation-1"},
         ),
+        ("nodemanager/nodetest/node.go", {"test", "race-test", "lint", "fuzz-1"}, {"libraries-test"}),
         (
             "controlplane/replica/replica_test.go",
             {"test", "race-test", "lint", "simulation-1"},

@@ -25,10 +25,13 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
+	clusternode "github.com/mobula-dev/mobula/nodemanager/cluster"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/service"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/nodemanager/workers"
 )
 
 const (
@@ -84,7 +87,7 @@ type host struct {
 
 // node is a node manager, and what it has used since it was last asked.
 type node struct {
-	*service.Node
+	*clusternode.Node
 	held atomic.Int64 // nanoseconds
 	used atomic.Bool
 }
@@ -121,7 +124,7 @@ func (h *host) start(first, count int, cpus int64) error {
 	var known sync.WaitGroup
 	for number := first; number < first+count; number++ {
 		n, self := new(node), nodeID(number)
-		n.Node, err = service.NewSimulated(service.Config{
+		n.Node, err = clusternode.NewSimulated(kernel.Config{
 			NodeID:            self,
 			Epoch:             1,
 			Hostname:          "simulated",
@@ -137,12 +140,12 @@ func (h *host) start(first, count int, cpus int64) error {
 			ControlPlane:      control,
 			Memory:            oom.Config{Threshold: 1},
 			Logger:            slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
-		}, service.Simulation{
-			OpenPool: func(notify func(service.Process, *workerpool.ExitReason)) service.Processes {
+		}, &service.Simulation{
+			OpenPool: func(notify func(kernel.Process, *workerpool.ExitReason)) workers.Pool {
 				return &pool{notify: notify, used: &n.used, running: &h.workers, workers: make(map[id.Worker]*worker)}
 			},
 			Held: func(d time.Duration) { n.held.Add(int64(d)) },
-		})
+		}, nil)
 		if err != nil {
 			return err
 		}
@@ -266,9 +269,9 @@ func (s countedStream) RecvMsg(m any) error {
 // otherwise carry.
 type network struct{ from id.Node }
 
-// Dial implements service.Network.
+// Dial implements kernel.Network.
 func (w network) Dial(ctx context.Context, to id.Node, address, protocol string) (net.Conn, error) {
-	if protocol != service.ProtocolSession {
+	if protocol != kernel.ProtocolSession {
 		return nil, fmt.Errorf("simulated nodes do not speak %s", protocol)
 	}
 	nc, err := new(net.Dialer).DialContext(ctx, "unix", address)
@@ -296,7 +299,7 @@ func (h *host) acceptLinks(l net.Listener) {
 				_ = nc.Close() // The other node reports the failure.
 				return
 			}
-			_ = h.nodes[id.Node(ids[size:])].ServeNode(nc, id.Node(ids[:size]), service.ProtocolSession) // Likewise.
+			_ = h.nodes[id.Node(ids[size:])].ServeNode(nc, id.Node(ids[:size]), kernel.ProtocolSession) // Likewise.
 		}()
 	}
 }

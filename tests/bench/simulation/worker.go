@@ -16,23 +16,24 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/takeover"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/nodemanager/workers"
 )
 
 // pool starts the simulated workers of a node.
 type pool struct {
-	service.Processes // A simulation causes no call of the other methods.
-	notify            func(service.Process, *workerpool.ExitReason)
-	used              *atomic.Bool
-	running           *atomic.Int64 // the workers of all nodes
+	workers.Pool // A simulation causes no call of the other methods.
+	notify       func(kernel.Process, *workerpool.ExitReason)
+	used         *atomic.Bool
+	running      *atomic.Int64 // the workers of all nodes
 
 	mu      sync.Mutex // guards workers
 	workers map[id.Worker]*worker
 }
 
-// Start implements service.Processes.
-func (p *pool) Start(_ context.Context, spec workerpool.Spec) (service.Process, error) {
+// Start implements workers.Pool.
+func (p *pool) Start(_ context.Context, spec workerpool.Spec) (kernel.Process, error) {
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return nil, err
@@ -67,12 +68,12 @@ func unixConn(fd int) (*net.UnixConn, error) {
 	return conn, errors.Join(err, f.Close())
 }
 
-// Stop implements service.Processes.
+// Stop implements workers.Pool.
 func (p *pool) Stop(w id.Worker, _ time.Duration, cause workerpool.Cause) error {
 	return p.Kill(w, cause)
 }
 
-// Kill implements service.Processes.
+// Kill implements workers.Pool.
 func (p *pool) Kill(wid id.Worker, _ workerpool.Cause) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -85,7 +86,7 @@ func (p *pool) Kill(wid id.Worker, _ workerpool.Cause) error {
 	return nil
 }
 
-// Close implements service.Processes.
+// Close implements workers.Pool.
 func (p *pool) Close() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,42 +96,42 @@ func (p *pool) Close() error {
 	return nil
 }
 
-// Forget implements service.Processes.
+// Forget implements workers.Pool.
 func (*pool) Forget(id.Job) {}
 
 // worker stands for a shared Go worker. It starts every call at once. That is right for calls of a millisecond or more,
 // which the node does not pipeline, and for empty tasks, which finish before the next frame is read.
 type worker struct {
-	service.Process // A simulation causes no call of the other methods.
-	id              id.Worker
-	secret          takeover.Secret
-	near, far       *net.UnixConn // the node's end and the worker's
-	used            *atomic.Bool
+	kernel.Process // A simulation causes no call of the other methods.
+	id             id.Worker
+	secret         takeover.Secret
+	near, far      *net.UnixConn // the node's end and the worker's
+	used           *atomic.Bool
 
 	session     *session
 	names       map[uint32]string // of the templates; only the session's reader uses it
 	aggregators sync.Map          // of *aggregator, by the actor's id as a string
 }
 
-// Worker implements service.Process.
+// Worker implements kernel.Process.
 func (w *worker) Worker() id.Worker { return w.id }
 
-// PID implements service.Process.
+// PID implements kernel.Process.
 func (*worker) PID() int { return os.Getpid() }
 
-// Secret implements service.Process.
+// Secret implements kernel.Process.
 func (w *worker) Secret() takeover.Secret { return w.secret }
 
-// Conn implements service.Process.
+// Conn implements kernel.Process.
 func (w *worker) Conn() net.Conn { return w.near }
 
-// Served implements service.Process.
+// Served implements kernel.Process.
 func (*worker) Served() {}
 
-// Orphaned implements service.Process.
+// Orphaned implements kernel.Process.
 func (*worker) Orphaned() bool { return false }
 
-// Signal implements service.Process.
+// Signal implements kernel.Process.
 func (*worker) Signal() {}
 
 // run serves the node until the worker is stopped.

@@ -34,15 +34,17 @@ var reverts = []revert{
 		"\t\tindex(&s.detachedByJob, string(r.GetJobId())+id, in)\n\t\treturn\n", "\t\treturn\n",
 	},
 	{
-		"the holds of a closed link stay until they are renewed", "nodemanager/service/holds_keeper.go",
+		"the holds of a closed link stay until they are renewed", "nodemanager/cluster/remoteobjects/holdkeeper.go",
 		"\t\thk.await(l)\n", "",
 	},
 	{
-		"an actor restarts only after its host is declared dead", "nodemanager/service/actors_reattach.go",
-		"if !x.absent && !hf.peers.hasDied(x.host) {", "if x.absent = true; false {",
+		"an actor restarts only after its host is declared dead",
+		"nodemanager/cluster/recovery/hostfinder.go",
+		"if !x.absent && !hf.peers.HasDied(x.host) {", "if x.absent = true; false {",
 	},
 	{
-		"a task is replayed only by the holder that has won the claim", "nodemanager/service/ownertransfers_claim.go",
+		"a task is replayed only by the holder that has won the claim",
+		"nodemanager/cluster/recovery/objectclaimer.go",
 		"if len(r.GetSubmit()) > 0 && !oc.isSelf(x.owners[oid]) {", "if false && r != nil {",
 	},
 }

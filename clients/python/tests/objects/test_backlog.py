@@ -1,4 +1,4 @@
-"""More small values than a connection can buffer, which is 256 MiB. nodemanager/service/answers_test.go tests the same
+"""More small values than a connection can buffer, which is 256 MiB. nodemanager/objects/answers_test.go tests the same
 with small limits.
 """
 

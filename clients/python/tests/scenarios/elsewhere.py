@@ -5,7 +5,9 @@ from __future__ import annotations
 _PYTHON = "clients/python/tests/"
 _ERRORS = _PYTHON + "conformance/test_errors.py::"
 _GO = "tests/integration::"
-_NODE = "nodemanager/service::"
+_OBJECTS = "nodemanager/objects::"
+_REMOTE_OBJECTS = "nodemanager/cluster/remoteobjects::"
+_WORKERS = "nodemanager/workers::"
 _OWNERSHIP = "nodemanager/ownership::"
 _COMMAND = "cmd/mobula::"
 
@@ -64,8 +66,8 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         _PYTHON + "calls/test_detached_values.py::test_what_an_actor_keeps_outlives_the_program_that_gave_it",
         "The refs that a detached actor keeps outlive their driver.",
     ),
-    "O01": (_NODE + "TestAPutLivesUntilItsLastHoldIsDropped", "Reference counts are exact."),
-    "O02": (_NODE + "TestArgumentsAreHeldUntilTheirTaskIsDone", "An argument is held until its task is done."),
+    "O01": (_OBJECTS + "TestAPutLivesUntilItsLastHoldIsDropped", "Reference counts are exact."),
+    "O02": (_OBJECTS + "TestArgumentsAreHeldUntilTheirTaskIsDone", "An argument is held until its task is done."),
     "O09": (
         _OWNERSHIP + "TestContainerHoldsWhatItContainsToAnyDepth",
         "An object keeps the objects that it refers to alive, to any depth.",
@@ -73,7 +75,7 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
     "O10": (_GO + "TestObjectsOutliveTheProcessThatMadeThem", "A returned ref resolves after its creator's death."),
     "O18": (_GO + "TestDeadNodeResolvesEveryRefAndTakesItsWorkersAlong", "A `get` fails when its node dies."),
     "R13": (
-        _NODE + "TestALostResultOverTheLineageBudgetFailsAsEvicted",
+        _REMOTE_OBJECTS + "TestALostResultOverTheLineageBudgetFailsAsEvicted",
         "If a lost result's lineage was evicted, its error says so.",
     ),
     "G12": (
@@ -94,7 +96,7 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         "An actor that is killed above the memory threshold has an error that says so.",
     ),
     "M02": (
-        _NODE + "TestAnOOMKilledTaskIsRetried",
+        _WORKERS + "TestAnOOMKilledTaskIsRetried",
         "A task that is killed for lack of memory has a separate retry budget.",
     ),
     "M03": (
@@ -102,11 +104,11 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         "The memory monitor kills retriable work first, and among equals the newest.",
     ),
     "M05": (
-        _NODE + "TestNoWorkerIsKilledJustBelowTheThreshold",
+        _WORKERS + "TestNoWorkerIsKilledJustBelowTheThreshold",
         "No worker is killed just below the memory threshold.",
     ),
     "M06": (
-        _NODE + "TestATaskWithUnlimitedRetriesThatNeverFitsFails",
+        _WORKERS + "TestATaskWithUnlimitedRetriesThatNeverFitsFails",
         "A task with unlimited retries that always runs out of memory fails.",
         "The task fails after eight retries, not at once.",
     ),

@@ -1,0 +1,199 @@
+package forward
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+)
+
+// The StateCalls between a caller's node and an actor's creator. Each request is the actor's id.
+const (
+	// keepSpecMethod asks the creator to keep the actor's spec. The answer is the id again, or empty if the creator has
+	// no spec.
+	keepSpecMethod = "KeepActorSpec1"
+	// releaseSpecMethod reverses one such request. It has no answer.
+	releaseSpecMethod = "ReleaseActorSpec1"
+	// calleeMethod asks for an actor at which to repeat calls. The answer is its id, and comes with a hold on its
+	// handle. It may be empty.
+	calleeMethod = "ActorForReconstruction1"
+)
+
+// SpecKeeper lets a node repeat the calls that it has made on a route, after the route's handle has been freed. Only
+// the actor's creator has the constructor's spec, so the caller's node asks the creator to keep it (ADR 52). The
+// reconstructor uses what is kept.
+//
+// Invariants:
+//   - A route's record is in asked from the first lineage of one of its calls, until it has neither lineage nor a
+//     route.
+//   - The route's handle is held until the creator has answered, so the actor does not stop before that.
+//   - A closed link keeps no spec.
+type SpecKeeper struct {
+	*kernel.Shared
+	queries *kernel.QueryServer
+	actors  *execution.ActorTable
+	peers   *peers.Links
+
+	asked map[*kernel.Actor]*keptSpec // by the record of a route
+	kept  map[specKey][]*kernel.Actor // this node's actors, once for each request of a peer
+}
+
+// keptSpec says where the spec of a route's actor is kept. No field is set if it is not kept, or not yet.
+type keptSpec struct {
+	link *kernel.Link  // leads to the creator
+	own  *kernel.Actor // this node is the creator
+}
+
+// specKey identifies the requests of one peer for one actor.
+type specKey struct {
+	link  *kernel.Link
+	actor id.Actor
+}
+
+// keep is called when a call on a route retains its lineage. It asks the actor's creator to keep the spec, once for
+// each route.
+func (sk *SpecKeeper) keep(a *kernel.Actor) {
+	if sk.asked[a] != nil || !a.Callable() {
+		return
+	}
+	k, aid := new(keptSpec), a.ID
+	if sk.asked[a], k.own = k, sk.pin(aid); k.own != nil {
+		return
+	}
+	sk.Dir.Retain(a.Handle)
+	sk.Loop.GoBackground(func() {
+		l := sk.askCreator(a.Job, aid)
+		sk.Loop.Locked(func() {
+			if k.link = l; sk.asked[a] != k {
+				sk.giveBack(aid, k)
+			}
+			sk.Dir.Drop(a.Handle)
+		})
+	})
+}
+
+// askCreator returns the link to an actor's creator if that node keeps the spec from now on, or else nil. It runs
+// without the lock.
+func (sk *SpecKeeper) askCreator(j *kernel.Job, aid id.Actor) *kernel.Link {
+	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(sk.Ctx), sk.Limits.Answer)
+	defer cancel()
+	var record *mobulav1.ActorRecord
+	for pause, began := backoff.New(execution.NameRetry, execution.LookupPause), time.Now(); record == nil; {
+		found, err := kernel.ReadRecord(ctx, sk.Shared,
+			&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
+		if record = found.GetActor(); record == nil &&
+			(err == nil && time.Since(began) > recordGrace || !pause.Wait(ctx)) {
+			return nil
+		}
+	}
+	creator, err := id.FromBytes[id.Node](record.GetHome().GetNodeId())
+	if err != nil || creator == sk.ID || record.GetMaxRestarts() == 0 {
+		return nil
+	}
+	l, err := sk.peers.LinkForCalls(ctx, j, creator, nil)
+	if err != nil {
+		return nil
+	}
+	// A request that was sent must get its answer, or nobody would release the spec. The link closes if the creator is
+	// lost.
+	if reply, err := sk.peers.Ask(sk.Ctx, l, peers.StateQuery(keepSpecMethod, aid[:])); err != nil ||
+		len(reply.GetState()) == 0 {
+		return nil
+	}
+	return l
+}
+
+// where returns where the spec of a route's actor is kept now.
+func (sk *SpecKeeper) where(a *kernel.Actor) keptSpec {
+	if k := sk.asked[a]; k != nil && (k.link == nil || k.link.Session != nil) {
+		return *k
+	}
+	return keptSpec{}
+}
+
+// releaseIfUnused is called when a route is removed, and when one of its calls loses its lineage.
+func (sk *SpecKeeper) releaseIfUnused(a *kernel.Actor) {
+	if k := sk.asked[a]; k != nil && a.State() == lifecycle.Dead && !a.Lineage.Needed() {
+		delete(sk.asked, a)
+		sk.giveBack(a.ID, k)
+	}
+}
+
+func (sk *SpecKeeper) giveBack(aid id.Actor, k *keptSpec) {
+	if k.own != nil {
+		sk.unpin(k.own)
+	} else if k.link != nil {
+		sk.Loop.Send(k.link.Session, mobulav1.FrameKind_FRAME_KIND_QUERY, peers.StateQuery(releaseSpecMethod, aid[:]))
+	}
+}
+
+// pin keeps the spec of a live actor that this node has created, and returns the actor. It returns nil for any other
+// actor.
+func (sk *SpecKeeper) pin(aid id.Actor) *kernel.Actor {
+	a := sk.actors.Get(aid)
+	if a == nil || a.Remote() || a.Creation.ForwardedHere() || a.Spec.Raw == nil || a.State() == lifecycle.Dead {
+		return nil
+	}
+	a.Lineage.AddRoute()
+	return a
+}
+
+func (sk *SpecKeeper) unpin(a *kernel.Actor) {
+	if a.Lineage.RemoveRoute(); a.Lineage.SpecRetained() {
+		sk.actors.DropSpec(a)
+	}
+}
+
+// keptFor returns the actor whose spec this node keeps for a peer, or nil.
+func (sk *SpecKeeper) keptFor(l *kernel.Link, request []byte) *kernel.Actor {
+	if aid, err := id.FromBytes[id.Actor](request); err == nil && len(sk.kept[specKey{l, aid}]) > 0 {
+		return sk.kept[specKey{l, aid}][0]
+	}
+	return nil
+}
+
+// OnQuery reports whether a peer's query keeps or releases a spec. If so, the caller must not send r.
+func (sk *SpecKeeper) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) bool {
+	call := q.GetState()
+	aid, err := id.FromBytes[id.Actor](call.GetRequest())
+	switch key := (specKey{s.Link, aid}); {
+	case err != nil:
+		return false
+	case call.GetMethod() == keepSpecMethod:
+		if a := sk.pin(aid); a != nil {
+			sk.kept[key], r.State = append(sk.kept[key], a), aid[:]
+		}
+		sk.queries.Reply(s, r)
+	case call.GetMethod() != releaseSpecMethod:
+		return false
+	case len(sk.kept[key]) > 0:
+		sk.unpin(sk.kept[key][0])
+		if sk.kept[key] = sk.kept[key][1:]; len(sk.kept[key]) == 0 {
+			delete(sk.kept, key)
+		}
+	}
+	return true
+}
+
+// LinkEnded releases the specs that this node has kept for the peer of a closed link.
+func (sk *SpecKeeper) LinkEnded(l *kernel.Link) {
+	keys := slices.DeleteFunc(slices.Collect(maps.Keys(sk.kept)), func(key specKey) bool { return key.link != l })
+	slices.SortFunc(keys, func(a, b specKey) int { return slices.Compare(a.actor[:], b.actor[:]) })
+	for _, key := range keys {
+		for _, a := range sk.kept[key] {
+			sk.unpin(a)
+		}
+		delete(sk.kept, key)
+	}
+}
+
+// Leftovers returns the number of specs that this node has asked for or keeps.
+func (sk *SpecKeeper) Leftovers() int { return len(sk.asked) + len(sk.kept) }

@@ -1,0 +1,79 @@
+package forward
+
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/objects"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+)
+
+// Components are the components of this package.
+type Components struct {
+	Nodes          *NodeKinds
+	Kills          *KillRecords
+	RemoteActors   *RemoteActors
+	Resolver       *Resolver
+	Locator        *ActorLocator
+	Specs          *SpecKeeper
+	Router         *CallRouter
+	Reconstruction *Reconstructor
+	Spillback      *Spillback
+	GroupPlanner   *GroupPlanner
+	GroupDirectory *GroupDirectory
+	Retries        *TaskRetries
+}
+
+// New creates the components.
+func New(
+	k *kernel.Components,
+	o *objects.Components,
+	x *execution.Components,
+	p *peers.Components,
+	r *remoteobjects.Components,
+) *Components {
+	c := &Components{Nodes: new(NodeKinds)}
+	c.Kills = &KillRecords{Shared: k.Shared, recorder: k.Recorder}
+	c.RemoteActors = &RemoteActors{Shared: k.Shared, answers: o.Answers, actors: x.Actors, remote: r.Table}
+	c.Resolver = &Resolver{
+		Shared: k.Shared, objects: o.Table, resolver: x.Resolver, peers: p.Links, remote: r.Table,
+		remoteActors: c.RemoteActors,
+	}
+	c.Locator = &ActorLocator{
+		Shared: k.Shared, actors: x.Actors, peers: p.Links, remote: r.Table, latest: make(map[id.Actor]located),
+	}
+	c.Specs = &SpecKeeper{
+		Shared: k.Shared, queries: k.Queries, actors: x.Actors, peers: p.Links,
+		asked: make(map[*kernel.Actor]*keptSpec), kept: make(map[specKey][]*kernel.Actor),
+	}
+	c.Router = &CallRouter{
+		Shared: k.Shared, jobs: k.Jobs, aliases: r.Aliases, actors: x.Actors, peers: p.Links, remote: r.Table,
+		locator: c.Locator, specs: c.Specs, byActor: make(map[routeKey]*route),
+		byHandle: make(map[*ownership.Object][]*route),
+	}
+	c.Reconstruction = &Reconstructor{
+		Shared: k.Shared, queries: k.Queries, objects: o.Table, templates: x.Templates, tasks: x.Tasks,
+		actors: x.Actors, peers: p.Links, remote: r.Table, lineage: r.Lineage, router: c.Router, specs: c.Specs,
+		copies: r.Copies,
+	}
+	c.Spillback = &Spillback{
+		Shared: k.Shared, tracing: x.Tracing, aliases: r.Aliases, jobs: k.Jobs, objects: o.Table,
+		templates: x.Templates, tasks: x.Tasks, streams: x.Streams, peers: p.Links, remote: r.Table,
+		remoteActors: c.RemoteActors, nodes: c.Nodes,
+		rooms:    &roomFinder{Shared: k.Shared, peers: p.Links, remote: r.Table, nodes: c.Nodes},
+		decliner: &decliner{Shared: k.Shared, tasks: x.Tasks, actors: x.Actors},
+	}
+	c.GroupPlanner = &GroupPlanner{
+		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, groups: x.Groups, spillback: c.Spillback,
+	}
+	c.GroupDirectory = &GroupDirectory{
+		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, queries: k.Queries, spillback: c.Spillback,
+		groups: x.Groups, planner: c.GroupPlanner, orphans: x.OrphanedGroups,
+		records: make(map[[16]byte]*mobulav1.GroupRecord), nodeLabels: make(map[id.Node]map[string]string),
+	}
+	c.Retries = &TaskRetries{Shared: k.Shared, queries: k.Queries, tasks: x.Tasks, peers: p.Links, lineage: r.Lineage}
+	return c
+}

@@ -1,0 +1,32 @@
+package cluster
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/mobula-dev/mobula/nodemanager/service"
+)
+
+// Leftovers describes what the node still has of any job. It is empty if nothing is left. The simulator calls it.
+func (n *Node) Leftovers() string {
+	n.Loop.Lock()
+	defer n.Loop.Unlock()
+	return strings.Join(Leftovers(n.parts), "; ")
+}
+
+// Leftovers is service.Leftovers for a node and its cluster. It needs the node's lock.
+func Leftovers(c *Components) []string {
+	left := service.Leftovers(c.Components)
+	add := func(count int, what string) {
+		if count != 0 {
+			left = append(left, fmt.Sprintf("%d %s are left", count, what))
+		}
+	}
+	add(c.Remote.Locations.Leftovers(), "tracked values and downloads")
+	add(c.Remote.Lenders.Leftovers(), "holds at lenders")
+	add(c.Remote.Keeper.Leftovers(), "closed links with holds")
+	add(c.Recovery.Renewer.Leftovers(), "renewals")
+	add(c.Forwarding.Router.Leftovers(), "routes")
+	add(c.Forwarding.Specs.Leftovers(), "kept specs")
+	return left
+}

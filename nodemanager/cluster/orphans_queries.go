@@ -1,0 +1,122 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+// orphanQueries asks other nodes whether they still use an orphaned group, or know that an actor is an orphan. It also
+// answers those questions. It has no state.
+type orphanQueries struct {
+	*kernel.Shared
+	recorder       *recorder.Recorder
+	jobs           *kernel.JobTable
+	queries        *kernel.QueryServer
+	groups         *execution.GroupTable
+	orphanedGroups *execution.OrphanedGroups
+	names          *execution.NameReclaimer
+	peers          *peers.Links
+}
+
+// replaceElsewhere asks the actor's owner, and then the node that runs the actor. Any failure leaves the actor its
+// name. The caller must not hold the lock.
+func (oq *orphanQueries) replaceElsewhere(j *kernel.Job, holder id.Actor) (replaced bool) {
+	ctx, cancel := context.WithTimeout(oq.Ctx, peers.CallTimeout)
+	defer cancel()
+	found, _ := kernel.ReadRecord(
+		ctx,
+		oq.Shared,
+		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: holder[:]},
+	)
+	record := found.GetActor()
+	if string(record.GetJobId()) != string(j.ID[:]) {
+		return false
+	}
+	for _, ref := range []*mobulav1.NodeRef{record.GetHome(), record.GetNode()} {
+		node, err := id.FromBytes[id.Node](ref.GetNodeId())
+		if err != nil || node == oq.ID {
+			continue
+		}
+		l, err := oq.peers.LinkForCalls(ctx, j, node, nil)
+		if err != nil {
+			return false
+		}
+		answer, err := peers.Call(ctx, oq.peers, l, execution.ReplaceMethod, slices.Concat(holder[:], j.ID[:]))
+		if err != nil || len(answer) != 1 {
+			return false
+		}
+		if outcome := execution.NameOutcome(answer[0]); outcome != execution.HolderUnknown {
+			return outcome == execution.HolderReplaced
+		}
+	}
+	return false
+}
+
+// onReplace answers a peer's request later, once the name of a killed orphan is free.
+func (oq *orphanQueries) onReplace(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) {
+	outcome := execution.HolderUnknown
+	if request := q.GetState().GetRequest(); len(request) == id.TaskSize+len(id.Job{}) {
+		outcome = oq.names.ReplaceHere(id.Job(request[id.TaskSize:]), id.Actor(request[:id.TaskSize]))
+	}
+	oq.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
+		// The actor may also have been stopped a moment ago.
+		if r.State = []byte{byte(outcome)}; outcome != execution.HolderStays {
+			return oq.recorder.Flush(ctx)
+		}
+		return nil
+	})
+}
+
+// usedElsewhere reports whether another node has work in a group, or fails to say that it has none. It asks the hosts,
+// and the peers of the group's job, where work may wait for a bundle. The caller must not hold the lock.
+func (oq *orphanQueries) usedElsewhere(p *kernel.Group) bool {
+	var j *kernel.Job
+	var nodes []id.Node
+	oq.Loop.Locked(func() {
+		for _, h := range forward.PlanOf(p).Hosts() {
+			nodes = append(nodes, forward.NodeOfHost(h))
+		}
+		if j = oq.jobs.Get(p.Job.ID); j == nil {
+			return
+		}
+		for _, l := range j.Links {
+			if l.Session != nil && !slices.Contains(nodes, l.Node) {
+				nodes = append(nodes, l.Node)
+			}
+		}
+	})
+	return slices.ContainsFunc(nodes, func(node id.Node) bool {
+		return node != oq.ID && (j == nil || oq.mayUse(j, node, p))
+	})
+}
+
+// mayUse is usedElsewhere for one node.
+func (oq *orphanQueries) mayUse(j *kernel.Job, node id.Node, p *kernel.Group) bool {
+	ctx, cancel := context.WithTimeout(oq.Ctx, peers.DialTimeout)
+	defer cancel()
+	l, err := oq.peers.LinkForCalls(ctx, j, node, nil)
+	if err != nil {
+		return true
+	}
+	answer, _ := peers.Call(ctx, oq.peers, l, execution.GroupUseMethod, p.ID[:]) // After an error the answer is empty.
+	return string(answer) != execution.GroupUnused
+}
+
+// answerGroupUse returns the response to a peer's execution.GroupUseMethod.
+func (oq *orphanQueries) answerGroupUse(call *mobulav1.StateCall) []byte {
+	if len(call.GetRequest()) != len(kernel.Group{}.ID) {
+		return nil
+	}
+	if p := oq.groups.Get([16]byte(call.GetRequest())); p != nil && oq.orphanedGroups.UsedHere(p) {
+		return nil
+	}
+	return []byte(execution.GroupUnused)
+}

@@ -1,0 +1,42 @@
+package peers
+
+import (
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/objects"
+)
+
+// Components are the components of this package.
+type Components struct {
+	Follower     *JobFollower
+	Links        *Links
+	Prober       *Prober
+	Shipper      *Shipper
+	Settler      *DeathSettler
+	Barrier      *Barrier
+	DriverRoutes *DriverRoutes
+	Server       *Server
+}
+
+// New creates the components. onOpened is called whenever this node has opened a link for a job.
+func New(k *kernel.Components, o *objects.Components, x *execution.Components, onOpened func(*kernel.Job)) *Components {
+	c := new(Components)
+	c.Follower = &JobFollower{Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs}
+	c.Links = &Links{
+		Shared: k.Shared, storage: o.Storage, jobs: k.Jobs, follower: c.Follower, sessions: x.Sessions,
+		unavailable: make(map[id.Node]string), bulk: make(map[id.Node]bulkClient), onOpened: onOpened,
+	}
+	c.Prober = &Prober{Shared: k.Shared, problems: k.Problems, links: c.Links, suspects: make(map[id.Node]bool)}
+	c.Shipper = &Shipper{Shared: k.Shared, artifacts: k.Artifacts, queries: k.Queries, links: c.Links}
+	c.Settler = &DeathSettler{
+		Shared: k.Shared, status: k.Status, links: c.Links, unfinished: make(map[*kernel.Link]*unfinishedRenewals),
+	}
+	c.Barrier = &Barrier{Shared: k.Shared, recorder: k.Recorder, answers: o.Answers}
+	c.DriverRoutes = &DriverRoutes{Shared: k.Shared, jobs: k.Jobs, follower: c.Follower, links: c.Links}
+	c.Server = &Server{
+		Shared: k.Shared, artifacts: k.Artifacts, jobs: k.Jobs, drainer: x.Drainer, sessions: x.Sessions,
+		follower: c.Follower, links: c.Links,
+	}
+	return c
+}

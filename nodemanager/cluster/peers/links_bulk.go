@@ -1,0 +1,43 @@
+package peers
+
+import (
+	"maps"
+
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/transfer"
+)
+
+// bulkClient reads values from a node to which there may be no link. It closes its connections while it is not used.
+type bulkClient struct {
+	address string
+	client  *transfer.Client
+}
+
+// BulkClient returns the client that reads values from a node.
+func (pl *Links) BulkClient(node id.Node, address string) *transfer.Client {
+	if c, ok := pl.bulk[node]; ok && c.address == address {
+		return c.client
+	}
+	pl.dropBulkClient(node)
+	c := pl.TransferClient(node, address)
+	pl.bulk[node] = bulkClient{address: address, client: c}
+	return c
+}
+
+// dropBulkClient closes the client for a node, which fails the pulls that read from it.
+func (pl *Links) dropBulkClient(node id.Node) {
+	if c, ok := pl.bulk[node]; ok && pl.Loop.GoBackground(func() { _ = c.client.Close() }) { // Close never fails.
+		delete(pl.bulk, node)
+	}
+}
+
+// CloseBulkClients closes all clients that BulkClient has returned. It is called without the lock, after all pulls have
+// ended.
+func (pl *Links) CloseBulkClients() {
+	pl.Loop.Lock()
+	clients := maps.Clone(pl.bulk)
+	pl.Loop.Unlock()
+	for _, c := range clients {
+		_ = c.client.Close() // Close never fails.
+	}
+}

@@ -1,0 +1,62 @@
+package peers
+
+import (
+	"errors"
+	"fmt"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/deaths"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+)
+
+// A node that was declared dead may still run, for example after its machine was suspended. The methods in this file
+// keep it from changing anything on this node. Both ends of a connection name their epochs, and no connection to an
+// epoch that is known to be dead stays open.
+
+// OnNodeRecord closes the links to the epochs of a node that are dead according to its record. A newer epoch shows that
+// all earlier ones are dead. The record may be older than a link, so a link to a later epoch stays open.
+func (pl *Links) OnNodeRecord(r *mobulav1.NodeRecord) {
+	node, err := id.FromBytes[id.Node](r.GetRef().GetNodeId())
+	through, why := deaths.Through(r), "it was declared dead: "+r.GetCause().GetMessage()
+	if r.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
+		why = fmt.Sprintf("it has started again with epoch %d", r.GetRef().GetEpoch())
+	}
+	if err != nil || !pl.channels.DeclareDead(node, through, errors.New(why)) {
+		return
+	}
+	// Otherwise this state may already belong to the new epoch.
+	if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
+		delete(pl.unavailable, node)
+		pl.dropBulkClient(node)
+	}
+	for _, s := range pl.Loop.AllSessions() {
+		if l := s.Link; l != nil && l.Node == node && transportOf(l).channel.PeerEpoch() <= through {
+			l.PeerDead = true
+			s.Conn.Fail(errors.New(why))
+		}
+	}
+}
+
+// ForgetDeaths forgets the dead epochs of the nodes whose records the control plane has pruned.
+func (pl *Links) ForgetDeaths(pruned func(id.Node) bool) { pl.channels.Forget(pruned) }
+
+// IsDead reports whether the peer of a link is known to be dead.
+func (pl *Links) IsDead(l *kernel.Link) bool {
+	return pl.channels.IsDead(l.Node, transportOf(l).channel.PeerEpoch())
+}
+
+// HasDied reports whether an epoch of a node is known to be dead.
+func (pl *Links) HasDied(p peerref.Ref) bool { return pl.channels.IsDead(p.Node, p.Epoch) }
+
+// checkChannel returns an error if a link must not open, because its channel has ended or this node's lease is over.
+func (pl *Links) checkChannel(l *kernel.Link) error {
+	if pl.Lease.IsOverAt(pl.Loop.Now()) {
+		return kernel.ErrLeaseOver
+	}
+	if err := transportOf(l).channel.Ended(); err != nil {
+		return fmt.Errorf("the link to %s has closed: %w", l.Name(), err)
+	}
+	return nil
+}

@@ -1,0 +1,102 @@
+package peers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+)
+
+// sentQueries are the queries that this node has sent over a link and that have no reply yet.
+type sentQueries struct {
+	last    uint64                           // the id of the latest query
+	waiting map[uint64]chan *mobulav1.Reply  // by id; closed if the link closes
+	then    map[uint64]func(*mobulav1.Reply) // by id; see AskThen
+}
+
+// Ask sends a query over a link and waits for the reply. It sets the id of q.
+func (pl *Links) Ask(ctx context.Context, l *kernel.Link, q *mobulav1.Query) (*mobulav1.Reply, error) {
+	return pl.askIf(ctx, l, q, func() bool { return true })
+}
+
+// askIf is Ask, but fails unless wanted returns true. It calls wanted under the lock, in the event that sends the
+// query.
+func (pl *Links) askIf(
+	ctx context.Context, l *kernel.Link, q *mobulav1.Query, wanted func() bool,
+) (*mobulav1.Reply, error) {
+	answer := make(chan *mobulav1.Reply, 1)
+	queries := &transportOf(l).queries
+	pl.Loop.Locked(func() {
+		if l.Session == nil || !wanted() {
+			close(answer)
+			return
+		}
+		if queries.waiting == nil {
+			queries.waiting = make(map[uint64]chan *mobulav1.Reply)
+		}
+		queries.last++
+		q.Id = queries.last
+		queries.waiting[q.GetId()] = answer
+		pl.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_QUERY, q)
+	})
+	select {
+	case r := <-answer:
+		if r == nil {
+			return nil, fmt.Errorf("%s was lost", l.Name())
+		}
+		return r, nil
+	case <-ctx.Done():
+		pl.Loop.Locked(func() { delete(queries.waiting, q.GetId()) })
+		return nil, context.Cause(ctx)
+	}
+}
+
+// AskThen is Ask  without a time limit. It calls then under the lock, in the event that handles the reply.
+func (pl *Links) AskThen(l *kernel.Link, q *mobulav1.Query, then func(*mobulav1.Reply)) error {
+	queries := &transportOf(l).queries
+	_, err := pl.askIf(pl.Ctx, l, q, func() bool {
+		if queries.then == nil {
+			queries.then = make(map[uint64]func(*mobulav1.Reply))
+		}
+		queries.then[queries.last+1] = then
+		return true
+	})
+	return err
+}
+
+// OnReply passes a peer's reply to the goroutine that waits for it.
+func (pl *Links) OnReply(s *kernel.Session, m *mobulav1.Reply) error {
+	queries := &transportOf(s.Link).queries
+	if then := queries.then[m.GetId()]; then != nil {
+		delete(queries.then, m.GetId())
+		then(m)
+	}
+	if answer := queries.waiting[m.GetId()]; answer != nil {
+		delete(queries.waiting, m.GetId())
+		answer <- m
+	}
+	return nil
+}
+
+// CallTimeout is how long a search waits for a node. A node that does not answer keeps all that it may use.
+const CallTimeout = 5 * time.Second // limits.md: orphanAnswer
+
+// Call sends a StateCall over a link, and waits for the response for at most CallTimeout. The caller must not
+// hold the lock.
+func Call(ctx context.Context, links *Links, l *kernel.Link, method string, request []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	reply, err := links.Ask(ctx, l, StateQuery(method, request))
+	if e := reply.GetError(); e != nil {
+		return nil, errors.New(e.GetMessage())
+	}
+	return reply.GetState(), err
+}
+
+// StateQuery returns a query that calls a method of a peer.
+func StateQuery(method string, request []byte) *mobulav1.Query {
+	return &mobulav1.Query{Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: request}}}
+}

@@ -1,0 +1,121 @@
+package recovery
+
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+)
+
+// ActorDeaths does what the cluster must do when an actor is killed, saves a checkpoint or dies: it passes kills on,
+// and withdraws the records from which another node would restart the actor. It has no state.
+type ActorDeaths struct {
+	*kernel.Shared
+	actors   *execution.ActorTable
+	lineage  *remoteobjects.Lineage
+	kills    *forward.KillRecords
+	router   *forward.CallRouter
+	handover *ActorHandover
+	durable  *DurableActors
+}
+
+// KillRemote sends a client's kill along the route of a remote actor, and records a final kill.
+func (ad *ActorDeaths) KillRemote(a *kernel.Actor, m *mobulav1.KillActor) {
+	if ad.router.Kill(a, m); m.GetNoRestart() {
+		ad.kills.Record(a.ID)
+	}
+}
+
+// KillUpstream passes a kill on along the holds, and reports whether it is not for this node. A final kill must reach
+// the owner, which would otherwise restart the actor if the host were lost at once.
+func (ad *ActorDeaths) KillUpstream(
+	s *kernel.Session, m *mobulav1.KillActor, aid id.Actor, handle *ownership.Object,
+) bool {
+	if kernel.OwnerLost(handle) && !m.GetNoRestart() {
+		return true
+	}
+	if b, ok := handle.Producer.(*remoteobjects.Borrowed); ok && m.GetNoRestart() {
+		b.State.Apply(ownertransfer.Stop)
+		if b.Detached() { // The actor's node may be lost already, so no other node must restart the actor.
+			ad.durable.forget(aid)
+		}
+	}
+	return ad.router.KillUpstream(s, m, aid)
+}
+
+// KillIfRecorded kills an actor that this node owns or hosts if its record has a kill.
+func (ad *ActorDeaths) KillIfRecorded(a *kernel.Actor) {
+	ad.kills.Check(a.ID, func(killed bool) {
+		if killed {
+			ad.actors.Kill(a, &mobulav1.KillActor{NoRestart: true})
+		}
+	})
+}
+
+// OnCheckpointKept withdraws the records of an actor, because a new owner would restart it without its checkpoint.
+func (ad *ActorDeaths) OnCheckpointKept(a *kernel.Actor, first bool) {
+	if first && ad.actors.IsDurable(a) {
+		ad.durable.onFirstCheckpoint(a)
+	}
+	a.Lineage.RecordRevoked()
+	ad.lineage.Revoke(a.Job, a.Handle.ID)
+}
+
+// OnDied withdraws the records of an actor that is permanently dead. It returns false if the node must still record the
+// death.
+func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (recorded bool) {
+	ad.lineage.Revoke(a.Job, a.Handle.ID)
+	if isDeclinedBy(a, death) {
+		a.Decline()
+	}
+	if a.WasDeclined() {
+		ad.handover.release(a)
+	}
+	// In the second case, the host becomes the owner.
+	if ad.Loop.Closing() && (ownerMayRestart(a) || a.IsAway() && !a.Killed) {
+		a.LeaveDeathToPeer()
+	}
+	if a.DeathRecordedByPeer {
+		return true
+	}
+	if ad.actors.IsDurable(a) && (!ad.Loop.Closing() || a.Killed) {
+		ad.durable.forget(a.ID)
+	}
+	switch {
+	case a.LivesRemotely():
+		// Otherwise the loss of the host would make the control plane wait for this node to restart the actor.
+		if a.Movable() && !ad.endsWithItsJob(a) {
+			ad.handover.release(a)
+		}
+	case a.IsAway() && (a.Killed || death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED):
+		ad.kills.Record(a.ID) // The kill may not reach the host.
+	default:
+		return false
+	}
+	return true
+}
+
+// endsWithItsJob reports whether the exit of the driver, which this node has seen, ends an actor's record. That exit
+// first drops the driver's handles, and only then ends the job.
+func (ad *ActorDeaths) endsWithItsJob(a *kernel.Actor) bool {
+	j := a.Job
+	return !a.OutlivesDriver() &&
+		(j.Ended() || j.Driverless() || j.DriverLink == nil && j.Driver != nil && ad.Loop.Session(j.Driver.ID) == nil)
+}
+
+// isDeclinedBy reports whether an actor has died on this node only because the node could not start it. Its owner then
+// creates it elsewhere.
+func isDeclinedBy(a *kernel.Actor, death *mobulav1.ErrorValue) bool {
+	return a.Creation.ForwardedHere() && a.LastWorker == nil && a.CreationTask() == &a.Creation.Task &&
+		a.Creation.Stopped() == nil && kernel.Declines(death)
+}
+
+// ownerMayRestart reports whether another node owns an actor, and may restart it when this node is gone. The restarts
+// that this node has left do not tell, because its shutdown uses one of them.
+func ownerMayRestart(a *kernel.Actor) bool {
+	return a.Creation.From.Link != nil && a.Template.Options.GetMaxRestarts() != 0 && !a.Killed
+}

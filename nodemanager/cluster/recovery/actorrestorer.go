@@ -1,0 +1,249 @@
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/keyspace"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/recorder"
+)
+
+// ActorRestorer restarts the waiting actors that the control plane offers to this node, or declines them. A waiting
+// actor is a durable actor that was lost together with its owner. It restarts from its stored spec, in its own job, and
+// this node becomes its owner.
+//
+// Invariants:
+//   - An offer is answered, unless the control plane has withdrawn it or the node closes.
+//   - This node restarts an actor only after the control plane has granted that.
+//
+// run, and the methods that take a context, run without the lock.
+type ActorRestorer struct {
+	*kernel.Shared
+	recorder       *recorder.Recorder
+	jobs           *kernel.JobTable
+	actors         *execution.ActorTable
+	follower       *peers.JobFollower
+	peers          *peers.Links
+	groups         *forward.GroupDirectory
+	ownerTransfers *OwnerTransfers
+	renewer        *HoldRenewer
+	files          *DurableFiles
+	code           *durableCode
+	durable        *DurableActors
+	driverRoutes   *peers.DriverRoutes
+
+	offers []id.Actor // the first is being answered
+}
+
+// offeredActor is what this node has read about a waiting actor.
+type offeredActor struct {
+	*ownerlessActor
+	record *mobulav1.ActorRecord
+	job    *mobulav1.JobRecord // nil if an earlier version has closed the job, and has deleted its record
+	driver peerref.Ref         // the zero value unless the driver runs on another node
+}
+
+// errCannotRestart means that another node may be able to restart an actor.
+var errCannotRestart = errors.New("this node cannot restart the actor")
+
+// OnOffer handles the effect that offers an actor. The same effect may arrive again.
+func (ar *ActorRestorer) OnOffer(actor []byte) {
+	aid, err := id.FromBytes[id.Actor](actor)
+	if err != nil {
+		return
+	}
+	if ar.offers = append(ar.offers, aid); len(ar.offers) == 1 {
+		ar.Loop.GoBackground(func() { ar.run(aid) })
+	}
+}
+
+// run answers the offers in order, beginning with that of an actor. It tries each until the control plane has answered.
+func (ar *ActorRestorer) run(aid id.Actor) {
+	for more := true; more && untilDone(ar.Ctx, func() error { return ar.answer(ar.Ctx, aid) }) == nil; {
+		ar.Loop.Locked(func() {
+			if ar.offers = ar.offers[1:]; len(ar.offers) > 0 {
+				aid = ar.offers[0]
+			} else {
+				more = false
+			}
+		})
+	}
+}
+
+// answer is one attempt to answer an offer. It returns only errors of the control plane.
+func (ar *ActorRestorer) answer(ctx context.Context, aid id.Actor) error {
+	ctx, cancel := context.WithTimeout(ctx, kernel.TransferTimeout+ar.Config.ExtraLease)
+	defer cancel()
+	found, err := ar.Config.ControlPlane.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{
+		{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]}, {
+			Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.DurableActors, Name: aid.String(),
+		},
+	}})
+	if err != nil {
+		return err
+	}
+	o, spec := &offeredActor{record: found.GetRecords()[0].GetActor()}, found.GetRecords()[1].GetKey()
+	if !o.record.GetWaiting() || spec == nil {
+		return nil
+	}
+	possible, err := ar.prepare(ctx, o, spec.GetValue())
+	if err != nil && !errors.Is(err, errCannotRestart) && !errors.Is(err, errLacksFile) {
+		return err
+	}
+	ar.Loop.Locked(func() {
+		switch {
+		case err != nil:
+			ar.decline(o.record, err)
+		case possible:
+			ar.claim(o)
+		default:
+			ar.durable.forget(aid)
+		}
+	})
+	return nil
+}
+
+// prepare reads all that the restart of an actor needs. It returns false without an error if no node can restart the
+// actor.
+func (ar *ActorRestorer) prepare(ctx context.Context, o *offeredActor, spec []byte) (possible bool, err error) {
+	if o.ownerlessActor, err = decodeOwnerless(spec); err != nil {
+		return false, fmt.Errorf("%w: %w", errCannotRestart, err)
+	}
+	if gone, err := ar.groups.IsGone(ctx, o.group()); gone || o.incomplete || err != nil {
+		return false, err
+	}
+	handles, err := kernel.ActorRecords(ctx, ar.Shared, o.borrowed)
+	if err != nil {
+		return false, err
+	}
+	o.separate(handles)
+	if err := ar.readJob(ctx, o); err != nil {
+		return false, err
+	}
+	if err := ar.code.check(ctx, o.code); err != nil {
+		return false, err
+	}
+	if err := ar.files.provide(ctx, o.ownerlessActor); err != nil {
+		return false, err
+	}
+	return true, nil
+}
+
+// readJob reads the record of an actor's job, and the address of its driver's node.
+func (ar *ActorRestorer) readJob(ctx context.Context, o *offeredActor) error {
+	found, err := kernel.ReadRecord(ctx, ar.Shared,
+		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS, Id: o.record.GetJobId()})
+	o.job = found.GetJob()
+	at := peerref.OfRecord(o.job.GetNode())
+	if err != nil || o.job.GetStatus() != mobulav1.JobStatus_JOB_STATUS_RUNNING || at.Node == ar.ID {
+		return err
+	}
+	// If that node has died, the next attempt finds that the job has ended.
+	o.driver, err = ar.peers.WithAddress(ctx, at)
+	return err
+}
+
+// decline asks the control plane to offer an actor to another node.
+func (ar *ActorRestorer) decline(record *mobulav1.ActorRecord, why error) {
+	ar.Log.Warn("a detached actor was lost with its node, and this node cannot restart it", "name",
+		record.GetName(), "reason", why)
+	m := &mobulav1.ClaimActor{ActorId: record.GetActorId(), Kind: mobulav1.ClaimActor_KIND_DECLINE, Node: ar.NodeRef()}
+	ar.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: m}}, nil)
+}
+
+// claim asks the control plane for an actor, and restarts the actor if that is granted.
+func (ar *ActorRestorer) claim(o *offeredActor) {
+	jid := id.Job(o.record.GetJobId())
+	j, err := ar.jobs.CreateRemote(&o.hello, o.executable) // It is used only if the job is not on this node by then.
+	if err == nil && o.hello.GetSendsExecutable() && o.executable == nil && !ar.jobs.Get(jid).HasProgram() {
+		err = errors.New("this node has not received the actor's executable")
+	}
+	if err != nil {
+		_ = o.executable.Close() // The file is read-only, and may be nil.
+		ar.decline(o.record, err)
+		return
+	}
+	c := &mobulav1.InheritActor{
+		ActorId: o.record.GetActorId(), From: o.record.GetNode().GetNodeId(), Node: ar.NodeRef(), SpareShutdown: true,
+	}
+	ar.recorder.Record(&mobulav1.Command{
+		Kind: &mobulav1.Command_InheritActor{InheritActor: c},
+	}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK || ar.Loop.Closing() {
+			_ = o.executable.Close() // The file is read-only, and may be nil.
+			return
+		}
+		o.spareRestarts(r.GetSpared())
+		if present := ar.jobs.Get(jid); present != nil {
+			ar.restartInPresent(o, present, r.GetIncarnation())
+		} else {
+			ar.restartInNew(o, j, r.GetIncarnation())
+		}
+	})
+}
+
+// restartInPresent restarts an actor whose job is on this node.
+func (ar *ActorRestorer) restartInPresent(o *offeredActor, j *kernel.Job, incarnation uint32) {
+	j.ReceiveProgram(o.executable)
+	if j.OnlyCalls {
+		j.ExpectWorkOver(j.DriverLink)
+	}
+	if ar.restart(o, j, incarnation); j.Driverless() {
+		ar.follower.Follow(j)
+	}
+}
+
+// restartInNew brings an actor's job to this node, and restarts the actor in it. The job's record then decides when the
+// job ends.
+func (ar *ActorRestorer) restartInNew(o *offeredActor, j *kernel.Job, incarnation uint32) {
+	j.Rejoin(id.Job(o.record.GetJobId()), o.driver, o.job.GetPid(), peers.NewLink(o.driver.Node, j))
+	ar.jobs.Add(j)
+	j.Share()
+	if o.job == nil {
+		ar.jobs.RecordStart(j, &o.hello)
+		ar.jobs.RecordEnd(j, nil)
+	}
+	if ar.restart(o, j, incarnation); o.driver.Known() {
+		ar.driverRoutes.OnLinkClosed(j, nil)
+		return
+	}
+	ar.jobs.StopDriversWork(j)
+	ar.follower.Follow(j)
+}
+
+// restart submits the incarnation of an actor that this node was granted.
+func (ar *ActorRestorer) restart(o *offeredActor, j *kernel.Job, incarnation uint32) {
+	aid, cause := id.Actor(o.record.GetActorId()), &mobulav1.ErrorValue{
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		Message:   o.record.GetCause().GetMessage(),
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+	}
+	provide := func(s *kernel.Session) {
+		for _, oid := range o.borrowed {
+			if x := ar.ownerTransfers.restoreRef(s, oid); x != nil {
+				ar.renewer.borrow(x, cause, cmp.Or(o.owners[oid], peerref.OfRecord(o.record.GetHome())))
+			}
+		}
+		for _, p := range o.puts {
+			ar.ownerTransfers.restoreValue(s, id.Object(p.GetObjectId()), p.GetValue())
+		}
+		if o.code != nil {
+			oid := ar.code.restore(s, o.code)
+			o.template.Definition = oid[:]
+		}
+	}
+	if !ar.ownerTransfers.restartDurable(j, o.ownerlessActor, aid, incarnation, cause, provide) {
+		ar.durable.forget(aid)
+	} else if a := ar.actors.Get(aid); a != nil {
+		ar.durable.onRestored(a, o.code)
+	}
+}

@@ -1,0 +1,100 @@
+package recovery
+
+import (
+	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/objects"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/workers"
+)
+
+// Components are the components of this package.
+type Components struct {
+	Hosts          *HostFinder
+	Handover       *ActorHandover
+	OwnerTransfers *OwnerTransfers
+	Renewer        *HoldRenewer
+	TakeOverServer *TakeOverServer
+	DurableFiles   *DurableFiles
+	Durable        *DurableActors
+	Restorer       *ActorRestorer
+	Watcher        *NodeWatcher
+	Deaths         *ActorDeaths
+	Previous       *PreviousSessions
+	Drains         *PeerDrains
+}
+
+// New creates the components.
+func New(
+	k *kernel.Components,
+	o *objects.Components,
+	w *workers.Components,
+	x *execution.Components,
+	p *peers.Components,
+	r *remoteobjects.Components,
+	f *forward.Components,
+) *Components {
+	c := new(Components)
+	c.Hosts = &HostFinder{
+		Shared: k.Shared, objects: o.Table, actors: x.Actors, peers: p.Links, remote: r.Table, settler: p.Settler,
+	}
+	c.Handover = &ActorHandover{
+		Shared: k.Shared, recorder: k.Recorder, workers: w.Table, actors: x.Actors, remoteActors: f.RemoteActors,
+		peers: p.Links, settler: p.Settler, orphans: x.Orphans, lineage: r.Lineage,
+	}
+	c.OwnerTransfers = &OwnerTransfers{
+		Shared: k.Shared, overflow: o.Overflow, recorder: k.Recorder, artifacts: k.Artifacts, objects: o.Table,
+		templates: x.Templates, tasks: x.Tasks, actors: x.Actors, remote: r.Table, lineage: r.Lineage,
+		remoteActors: f.RemoteActors, reconstruction: f.Reconstruction, orphans: x.Orphans,
+	}
+	sender := &takeOverSender{Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, peers: p.Links}
+	claimer := &objectClaimer{
+		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, peers: p.Links, settler: p.Settler, lineage: r.Lineage,
+		ownerTransfers: c.OwnerTransfers, sender: sender,
+	}
+	c.Renewer = &HoldRenewer{
+		Shared: k.Shared, objects: o.Table, aliases: r.Aliases, actors: x.Actors, peers: p.Links, remote: r.Table,
+		remoteActors: f.RemoteActors, lenders: r.Lenders, settler: p.Settler, copies: r.Copies, lineage: r.Lineage,
+		claimer: claimer, ownerTransfers: c.OwnerTransfers, byObject: make(map[*ownership.Object]*renewal),
+		queues: make(map[peerref.Ref][]*renewal),
+	}
+	c.TakeOverServer = &TakeOverServer{
+		Shared: k.Shared, jobs: k.Jobs, queries: k.Queries, ownerTransfers: c.OwnerTransfers, renewer: c.Renewer,
+	}
+	c.DurableFiles = &DurableFiles{
+		Shared: k.Shared, recorder: k.Recorder, artifacts: k.Artifacts, jobs: k.Jobs, workers: w.Table,
+		turn: make(chan struct{}, 1),
+	}
+	code := &durableCode{
+		Shared: k.Shared, recorder: k.Recorder, objects: o.Table, locations: r.Locations, files: c.DurableFiles,
+		restored: make(map[string]*ownership.Object),
+	}
+	c.Durable = &DurableActors{
+		Shared: k.Shared, overflow: o.Overflow, recorder: k.Recorder, jobs: k.Jobs, actors: x.Actors, peers: p.Links,
+		remote: r.Table, spillback: f.Spillback, groups: f.GroupDirectory, lineage: r.Lineage, files: c.DurableFiles,
+		code: code,
+	}
+	c.Restorer = &ActorRestorer{
+		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, actors: x.Actors, follower: p.Follower, peers: p.Links,
+		groups: f.GroupDirectory, ownerTransfers: c.OwnerTransfers, renewer: c.Renewer, files: c.DurableFiles,
+		code: code, durable: c.Durable, driverRoutes: p.DriverRoutes,
+	}
+	c.Watcher = &NodeWatcher{
+		Shared: k.Shared, jobs: k.Jobs, peers: p.Links, groups: f.GroupDirectory, settler: p.Settler,
+		renewer: c.Renewer, handover: c.Handover, nodes: f.Nodes,
+	}
+	c.Deaths = &ActorDeaths{
+		Shared: k.Shared, actors: x.Actors, lineage: r.Lineage, kills: f.Kills, router: f.Router, handover: c.Handover,
+		durable: c.Durable,
+	}
+	c.Previous = &PreviousSessions{
+		Shared: k.Shared, objects: o.Table, peers: p.Links, remote: r.Table, ownerTransfers: c.OwnerTransfers,
+		renewer: c.Renewer,
+	}
+	c.Drains = &PeerDrains{Shared: k.Shared, drainer: x.Drainer, remote: r.Table, renewer: c.Renewer}
+	return c
+}

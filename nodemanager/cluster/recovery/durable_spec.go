@@ -1,0 +1,117 @@
+package recovery
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/interpreter"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/runtimeenv"
+	"github.com/mobula-dev/mobula/nodemanager/workers"
+)
+
+// ownerlessActor is the decoded spec of a durable actor (a mobulav1.DetachedActor).
+type ownerlessActor struct {
+	hello      mobulav1.Hello
+	template   mobulav1.Template
+	submit     []byte
+	puts       []*mobulav1.Put
+	borrowed   []id.Object
+	owners     map[id.Object]peerref.Ref // of the borrowed objects; empty before format 3
+	code       *mobulav1.StoredCode      // nil unless the code is stored in parts
+	incomplete bool                      // the spec has only the code, because the constructor has not returned
+	executable *os.File                  // nil unless the job is a Go program
+}
+
+// environment returns the texts of the actor's runtime environments.
+func (o *ownerlessActor) environment() string { return environmentOf(&o.hello, &o.template) }
+
+// group returns the id of the actor's placement group, or nil.
+func (o *ownerlessActor) group() []byte {
+	return o.template.GetOptions().GetSchedulingStrategy().GetPlacementGroup().GetPlacementGroupId()
+}
+
+// decodeOwnerless decodes the spec of a durable actor.
+func decodeOwnerless(encoded []byte) (*ownerlessActor, error) {
+	o := new(ownerlessActor)
+	if err := o.decode(encoded); err != nil {
+		return nil, err
+	}
+	return o, nil
+}
+
+func (o *ownerlessActor) decode(encoded []byte) error {
+	m := new(mobulav1.DetachedActor)
+	err := m.UnmarshalVT(encoded)
+	if m.GetVersion() > durableVersion {
+		return fmt.Errorf("its spec has format %d, and this node reads formats up to %d",
+			m.GetVersion(), durableVersion)
+	}
+	o.code, o.incomplete = m.GetCode(), m.GetCode() != nil && len(m.GetTemplate()) == 0
+	if len(o.code.GetAliases())%(2*id.TaskSize) != 0 {
+		return errors.New("the aliases of its code are malformed")
+	}
+	err = errors.Join(err, o.hello.UnmarshalVT(m.GetHello()), o.template.UnmarshalVT(m.GetTemplate()))
+	for _, put := range m.GetPuts() {
+		p := new(mobulav1.Put)
+		err = errors.Join(err, p.UnmarshalVT(put))
+		_, malformed := id.ObjectFromBytes(p.GetObjectId())
+		o.puts, err = append(o.puts, p), errors.Join(err, malformed)
+	}
+	borrowed, malformed := id.Objects(m.GetBorrowed())
+	if err := errors.Join(err, malformed); err != nil {
+		return err
+	}
+	o.submit, o.borrowed, o.owners = m.GetSubmit(), slices.Collect(borrowed), remoteobjects.PeersByObject(m.GetOwners())
+	return nil
+}
+
+// separate removes the handles of actors from the puts, and the remaining puts from the borrowed objects.
+func (o *ownerlessActor) separate(handles map[id.Object]*mobulav1.ActorRecord) {
+	o.puts = slices.DeleteFunc(o.puts, func(p *mobulav1.Put) bool { return handles[id.Object(p.GetObjectId())] != nil })
+	for _, p := range o.puts {
+		o.borrowed = slices.DeleteFunc(o.borrowed, func(oid id.Object) bool {
+			return oid == id.Object(p.GetObjectId())
+		})
+	}
+}
+
+// spareRestarts adds to the spec how many of the actor's restarts do not count against its limit.
+func (o *ownerlessActor) spareRestarts(count uint32) {
+	o.submit = kernel.AppendToSpec(o.submit, &mobulav1.Submit{Spared: count})
+}
+
+// checkInterpreter returns an error if this node has no interpreter for a durable actor. The caller must not hold the
+// lock.
+func (o *ownerlessActor) checkInterpreter(ctx context.Context, start interpreter.Starter) error {
+	args, vars := o.hello.GetWorkerArgs(), o.hello.GetWorkerEnv()
+	if len(args) == 0 {
+		return nil
+	}
+	_, err := os.Stat(args[0])
+	switch language := o.hello.GetLanguage(); {
+	case err == nil:
+	case language == mobulav1.Language_LANGUAGE_TYPESCRIPT:
+		_, err = exec.LookPath(workers.FindProgram(vars, true, workers.NodeVariable, "node"))
+	case language == mobulav1.Language_LANGUAGE_PYTHON:
+		ofJob, _ := runtimeenv.Parse(vars[runtimeenv.EnvVariable]) // The restart reports a malformed environment.
+		own, _ := runtimeenv.Parse(o.template.GetOptions().GetRuntimeEnv())
+		choice := interpreter.Choice{
+			Driver:     args[0],
+			Version:    o.hello.GetLanguageVersion(),
+			AnyVersion: ofJob.HasInterpreter() || own.HasInterpreter(),
+		}
+		_, err = choice.Choose(ctx, start, func() []string {
+			return append(os.Environ(), "PYTHONPATH="+vars["PYTHONPATH"])
+		})
+	}
+	return err
+}

@@ -1,0 +1,70 @@
+package recovery_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/nodetest"
+)
+
+func durableActor(m *mobulav1.Template) {
+	nodetest.DetachedActor(m)
+	alwaysRestarts(m)
+	m.Options.Name = ""
+}
+
+func persistent(c *kernel.Config) { c.Persistent = true }
+
+func warnedOf(p *nodetest.Peer, reason string) {
+	p.T.Helper()
+	if text := p.Warning(); !strings.Contains(text, "despite max_restarts") || !strings.Contains(text, reason) {
+		p.T.Errorf("the warning is %q", text)
+	}
+}
+
+func TestTheCreatorOfADurableActorWithALargeArgumentIsWarnedAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := nodetest.Open(t, persistent).PythonDriver()
+		large := nodetest.Refs(d.Put(nodetest.Stored(d.Room(1<<20), 0)))
+		d.Submit(d.Template(nodetest.AnActor, nodetest.InPython, alwaysRestarts), large)
+		d.Silence() // This actor is not meant to outlive its node.
+		class := d.Template(nodetest.AnActor, durableActor)
+		d.Submit(class, large)
+		warnedOf(d, "100 KiB")
+		d.Submit(class, large)
+		d.Silence()
+	})
+}
+
+func TestTheCreatorOfADurableActorIsWarnedAtItsFirstCheckpoint(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := nodetest.Open(t, persistent)
+		d, wk := w.PythonDriver()
+		actor := d.Submit(d.Template(nodetest.AnActor, durableActor))
+		wk.Resumes(actor)
+		d.Result(actor, 0)
+		wk.Saves(actor, "one")
+		warnedOf(d, "checkpoints")
+		wk.Saves(actor, "two")
+		d.Silence()
+	})
+}
+
+func TestTheCreatorOfADurableActorIsWarnedIfItsSpecHasNoRoom(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := nodetest.Open(t, persistent)
+		w.Control.Locked(func() { w.Control.Full = true })
+		d, wk := w.PythonDriver()
+		actor := d.Submit(d.Template(nodetest.AnActor, durableActor))
+		constructor := wk.Executes(actor)
+		warnedOf(d, "table is full") // The spec is written before the constructor returns.
+		wk.Done(constructor, "made")
+		d.Result(actor, 0)
+	})
+}

@@ -1,0 +1,46 @@
+package recovery
+
+import (
+	"context"
+	"time"
+
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+)
+
+const (
+	StoredSnapshotMax = storedSnapshotMax
+	StoredPartsMax    = storedPartsMax
+	DurableVersion    = durableVersion
+)
+
+var (
+	IsLost          = isLost
+	DecodeOwnerless = decodeOwnerless
+)
+
+func (o *ownerlessActor) Owners() map[id.Object]peerref.Ref { return o.owners }
+
+func (df *DurableFiles) Collect(ctx context.Context, before time.Time) error {
+	return df.collect(ctx, before)
+}
+
+func (df *DurableFiles) StoreSnapshot(ctx context.Context, name string) error {
+	return df.storeSnapshot(ctx, name)
+}
+
+func (da *DurableActors) ReadCode(ctx context.Context, oid id.Object) ([]byte, error) {
+	return da.code.read(ctx, oid)
+}
+
+func (hr *HoldRenewer) OnDeath() { hr.onDeath() }
+
+// BeginTransferOf begins a takeover from a lost node in which an object awaits an owner. It lasts until end is called.
+func (hr *HoldRenewer) BeginTransferOf(oid id.Object, j *kernel.Job, lost id.Node) (end func()) {
+	x := &ownerSearch{job: j, transfer: hr.ownerTransfers.activate(peers.NewLink(lost, j), nil)}
+	hr.ownerTransfers.prepareReplay(x.transfer, j)
+	hr.claimer.provide(x, oid)
+	return func() { hr.ownerTransfers.replay(x.transfer, nil, nil) }
+}

@@ -1,0 +1,81 @@
+package remoteobjects
+
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+)
+
+// Borrowed is the producer of an object that a peer owns.
+type Borrowed struct {
+	Object     ownership.Object // the object itself, unless it had another producer before
+	job        *kernel.Job
+	requested  bool                 // the peer will send the outcome as soon as it is known
+	State      ownertransfer.Object // whether its owner is lost, and whether a client of this node has stopped it
+	requests   int                  // how often the outcome was requested again
+	returnedBy string               // the function whose result contained a ref to the object, if any
+	found      *mobulav1.ActorFound // set if the object is the handle of an actor that was found by name
+	Name       *mobulav1.GetActor   // the lookup that found the actor, if the actor is detached
+	pulled     bool                 // the bytes are local, and may be cached when the object is freed
+	Renewing   bool                 // readers wait for recovery.HoldRenewer
+	Loss       *mobulav1.ErrorValue // the object's error if that renewal fails
+	Owner      peerref.Ref          // where a hold is renewed; the zero value if the holds end on this node
+}
+
+// NewBorrowed returns the producer of an object that is not in the directory yet. requested says that the outcome needs
+// no request.
+func NewBorrowed(j *kernel.Job, requested bool) *Borrowed {
+	b := &Borrowed{job: j, requested: requested}
+	b.Object.Producer = b
+	return b
+}
+
+// BorrowState returns the state of a borrowed object, or nil if the object is not borrowed.
+func BorrowState(o *ownership.Object) *ownertransfer.Object {
+	if b, ok := o.Producer.(*Borrowed); ok {
+		return &b.State
+	}
+	return nil
+}
+
+// Job implements kernel.Borrowed.
+func (b *Borrowed) Job() *kernel.Job { return b.job }
+
+// OwnerLost implements kernel.Borrowed.
+func (b *Borrowed) OwnerLost() bool { return b.State.AwaitsOwner() }
+
+// Stopped implements kernel.Borrowed.
+func (b *Borrowed) Stopped() bool { return b.State.Stopped() }
+
+// Found implements kernel.Borrowed.
+func (b *Borrowed) Found() *mobulav1.ActorFound { return b.found }
+
+// Detached implements kernel.Borrowed.
+func (b *Borrowed) Detached() bool { return b.Name != nil }
+
+// NoteFound records what a lookup has said about the actor whose handle the object is.
+func (b *Borrowed) NoteFound(found *mobulav1.ActorFound) { b.found = found }
+
+// SuppressRequests prevents requests for the outcome, because one was sent or because there is no node to ask.
+func (b *Borrowed) SuppressRequests() { b.requested = true }
+
+// SetOwner records where a hold on the object is renewed.
+func (b *Borrowed) SetOwner(owner peerref.Ref) { b.Owner = owner }
+
+// MoveTo makes the object part of another job.
+func (b *Borrowed) MoveTo(j *kernel.Job) { b.job = j }
+
+// allowRetry allows one more request for the outcome, and counts it.
+func (b *Borrowed) allowRetry() {
+	b.requested = false
+	b.requests++
+}
+
+// UpstreamFound notes that the object has a new upstream, at which its holds end. That node has not been asked for the
+// outcome yet.
+func (b *Borrowed) UpstreamFound(owner peerref.Ref) ownertransfer.Action {
+	b.requested, b.Owner = false, owner
+	return b.State.Apply(ownertransfer.ActorFound)
+}

@@ -1,0 +1,305 @@
+package remoteobjects
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/objects"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+)
+
+// Table tracks the objects that depend on a peer. A borrowed object is owned by a peer. A remote result is
+// owned by this node, but its bytes are on the peer that computed it. Table requests the outcomes of borrowed objects
+// (table_borrow.go), has Locations pull bytes when they are needed (table_pull.go), and caches pulled copies
+// (table_cache.go).
+//
+// Nodes hold each other's objects in the same way as clients do. If a frame contains a ref, the sender holds the object
+// until the receiver has handled the frame. From then on the receiver has one hold at the sender, for as long as the
+// object is held on the receiver. No reference count spans nodes. lenders.go describes these lasting holds.
+//
+// Invariants:
+//   - This node has at most two holds on an object at peers: one if Record.Held is set, and one if lenders has an
+//     entry.
+//   - If a stored value has a record in byID, its bytes are not in the local store.
+//   - Locations is told whenever a record is removed or replaced.
+//   - newlyBorrowed is empty between frames.
+type Table struct {
+	*kernel.Shared
+	overflow  *objects.Overflow
+	aliases   *Aliases
+	storage   *objects.Storage
+	objects   *objects.Table
+	actors    *execution.ActorTable
+	peers     *peers.Links
+	locations *Locations
+	lenders   *Lenders
+	lineage   *Lineage
+	returner  *resultReturner
+
+	// Components.Connect sets these.
+	losses   LossHandler
+	capacity CapacityReporter
+	mover    HoldMover
+
+	byID          map[id.Object]*Record // borrowed objects, and results whose bytes are on a peer
+	newlyBorrowed []*ownership.Object   // objects that the current frame has named first; see DropTemporaryHolds
+	cache         copyCache
+
+	// The scratch message is reused, so that frequent frames need no allocation.
+	scratchResult mobulav1.Result
+}
+
+// Record is the record of a borrowed object, or of a result whose bytes are on a peer.
+type Record struct {
+	Link        *kernel.Link         // leads to the upstream, which is the peer that this node reads from
+	Object      *ownership.Object    // the object that the record describes; an earlier object may have had the same id
+	Held        bool                 // this node has a hold on the object at the peer
+	Lasting     bool                 // that hold stays after the bytes have arrived, because this node keeps the ref
+	unreachable bool                 // the latest pull could not reach any copy
+	primaryLost *mobulav1.ErrorValue // how the primary copy was lost; set until another node has kept its copy
+	failure     *mobulav1.ErrorValue // why the pull failed; set only while the waiters are called
+}
+
+// LossHandler is told when a remote object becomes local or is lost. forward.Reconstructor implements it.
+type LossHandler interface {
+	// BecameLocal reports that an object is no longer remote.
+	BecameLocal(o *ownership.Object)
+	// ObjectLost reports that the bytes of an object are lost. If it returns true, the object must be passed to
+	// Reconstruct during the same event. A result that cannot be reconstructed is searched for, unless from is the zero
+	// value.
+	ObjectLost(o *ownership.Object, e *mobulav1.ErrorValue, from CopySources) (due bool)
+	// Reconstruct resubmits the tasks of objects that were lost together.
+	Reconstruct(lost []*ownership.Object)
+}
+
+// CapacityReporter tells a peer how many more tasks of a template it may forward. It is called after each result of a
+// forwarded task. forward.Spillback implements it.
+type CapacityReporter interface {
+	// ReportCapacity sends a report if the peer has asked for one, or if the peer needs a new one.
+	ReportCapacity(s *kernel.Session, t *kernel.Template, asked bool)
+}
+
+// HoldMover is told about holds that must go to another node. recovery.HoldRenewer implements it.
+type HoldMover interface {
+	// IsRenewing reports whether this node is asking for a hold on an object.
+	IsRenewing(o *ownership.Object) bool
+	// OnLostNamed reports that the peer of a link has named a borrowed object for which this node has no source.
+	OnLostNamed(l *kernel.Link, o *ownership.Object, owner peerref.Ref, lent bool)
+	// Bypass asks the owner about an object that another upstream has reported as lost.
+	Bypass(x *Record, loss *mobulav1.ErrorValue)
+	// AskOwnerInstead is Table.ReturnResult for a task whose link has closed.
+	AskOwnerInstead(l *kernel.Link, t *kernel.Task, o *ownership.Object, failure []byte) bool
+}
+
+// Count returns the number of remote objects. Callers use it to skip work.
+func (ro *Table) Count() int { return len(ro.byID) }
+
+// Get returns the record of a remote object, or nil if the object is local.
+func (ro *Table) Get(oid id.Object) *Record { return ro.byID[oid] }
+
+// UpstreamOf returns the link over which this node holds an object, or nil if the object is local.
+func (ro *Table) UpstreamOf(o *ownership.Object) *kernel.Link {
+	if x := ro.byID[o.ID]; x != nil && x.Object == o {
+		return x.Link
+	}
+	return nil
+}
+
+// Source describes the record of a remote object to the node.
+func (ro *Table) Source(oid id.Object) kernel.Source {
+	if x := ro.byID[oid]; x != nil {
+		return kernel.Source{Link: x.Link, Object: x.Object, Held: x.Held, PullError: x.failure}
+	}
+	return kernel.Source{}
+}
+
+// track records that the peer of a link is the source of an object. This node has no hold there yet.
+func (ro *Table) track(l *kernel.Link, o *ownership.Object) {
+	ro.locations.forget(o.ID)
+	ro.byID[o.ID] = &Record{Link: l, Object: o}
+}
+
+// TrackHeld is like track, for an object on which the peer has already given this node a hold.
+func (ro *Table) TrackHeld(l *kernel.Link, o *ownership.Object) {
+	// It was freed during this event, and its effect will not find the record.
+	if x := ro.byID[o.ID]; x != nil && !x.Object.Live() {
+		ro.Release(o.ID)
+		ro.losses.BecameLocal(x.Object)
+	}
+	ro.locations.forget(o.ID)
+	ro.byID[o.ID] = &Record{Link: l, Object: o, Held: true}
+}
+
+// TrackLent is TrackHeld for a borrowed object. lasting says that this node keeps the ref.
+func (ro *Table) TrackLent(l *kernel.Link, o *ownership.Object, lasting bool) {
+	ro.TrackHeld(l, o)
+	ro.byID[o.ID].Lasting = lasting
+}
+
+// Forget removes the record of a remote object without telling the peer, which is lost.
+func (ro *Table) Forget(oid id.Object) {
+	ro.locations.holdReleased(oid)
+	delete(ro.byID, oid)
+}
+
+// hold takes this node's hold on a remote object at its peer, unless the node has one.
+func (ro *Table) hold(oid id.Object) {
+	if x := ro.byID[oid]; !x.Held {
+		x.Held = true
+		ro.Loop.Send(x.Link.Session, mobulav1.FrameKind_FRAME_KIND_HOLD,
+			&mobulav1.Hold{ObjectIds: oid[:], Reads: !x.Lasting})
+	}
+}
+
+// Release removes the record of an object that is no longer needed or has become local, and drops this node's hold at
+// the peer.
+func (ro *Table) Release(oid id.Object) {
+	x := ro.byID[oid]
+	if x == nil {
+		return
+	}
+	ro.Forget(oid)
+	if x.Held {
+		ro.Loop.Send(x.Link.Session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: oid[:]})
+	}
+}
+
+// TrackResult records a result of a task that the peer of a link has run. The result stays remote if its bytes are on
+// the peer, or if it is the handle of an actor that lives there. An inline result is released at once, because this
+// node has its own holds on the refs in it.
+func (ro *Table) TrackResult(l *kernel.Link, o *ownership.Object, v *ownership.Value, handle bool) {
+	if t, ok := o.Producer.(*kernel.Task); ok {
+		for _, r := range v.Refs {
+			if b, ok := r.Producer.(*Borrowed); ok {
+				b.returnedBy = t.Template.Name
+			}
+		}
+	}
+	held, x := v.Stored || len(v.Refs) > 0 || handle, ro.byID[o.ID]
+	// A later task with the same id has finished first, and its result must keep the record.
+	superseded := !handle && x != nil && x.Object != o && x.Object == ro.Dir.Lookup(o.ID)
+	// If the handle was freed while the actor restarted, no later event would release the hold.
+	if superseded || handle && !o.Live() {
+		if held {
+			ro.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
+		}
+		return
+	}
+	if held {
+		ro.TrackHeld(l, o)
+	}
+	if !v.Stored && !handle {
+		ro.Release(o.ID)
+	}
+}
+
+// ObjectsAt returns the sorted ids of the objects that the peer of a link owns or stores.
+func (ro *Table) ObjectsAt(l *kernel.Link) []id.Object {
+	var ids []id.Object
+	for oid, x := range ro.byID {
+		if x.Link == l {
+			ids = append(ids, oid)
+		}
+	}
+	slices.SortFunc(ids, func(a, b id.Object) int { return bytes.Compare(a[:], b[:]) })
+	return ids
+}
+
+// NodeLost handles the objects that a lost peer owned or stored. Each is kept by another node that has a copy, is
+// reconstructed, or fails.
+func (ro *Table) NodeLost(l *kernel.Link, cause *mobulav1.ErrorValue) {
+	ro.locations.linkClosed(l)
+	var due []*ownership.Object
+	for _, oid := range ro.ObjectsAt(l) {
+		o, x := ro.Dir.Lookup(oid), ro.byID[oid]
+		from := CopySources{Lost: l, peers: ro.locations.copiesOf(x.Object)}
+		if o == x.Object && ro.locations.replaceUpstream(o) {
+			x.primaryLost = cmp.Or(x.primaryLost, LostWithNodeError(o, l, cause))
+			continue
+		}
+		ro.Forget(oid)
+		if !x.Object.Live() { // It was freed during this event, and its effect will not find the record.
+			ro.losses.BecameLocal(x.Object)
+		}
+		// An inline value is local, and the loss of an actor is handled separately.
+		if o == nil || o.Value() != nil && !o.Value().Stored {
+			continue
+		}
+		if ro.losses.ObjectLost(o, cmp.Or(x.primaryLost, LostWithNodeError(o, l, cause)), from) {
+			due = append(due, o)
+		}
+	}
+	ro.losses.Reconstruct(due)
+}
+
+// OnCollect tells the job's local clients that a peer is short of memory, because their refs may keep objects alive
+// there.
+func (ro *Table) OnCollect(s *kernel.Session, m *mobulav1.Collect) error {
+	for _, client := range ro.Loop.AllSessions() {
+		if client.Job == s.Job && client.Link == nil {
+			ro.Loop.Send(client, mobulav1.FrameKind_FRAME_KIND_COLLECT, m)
+		}
+	}
+	return nil
+}
+
+// SendResult sends an outcome to a peer. sequence identifies the task that the peer has forwarded, or is 0 for an
+// object that the peer borrows. The bytes of a stored value are not sent.
+func (ro *Table) SendResult(s *kernel.Session, o *ownership.Object, sequence uint64) {
+	v := o.Value()
+	r := &ro.scratchResult
+	*r = mobulav1.Result{Sequence: sequence, Value: ro.EncodeFor(s.Link, o)}
+	if sequence == 0 {
+		r.ObjectId = o.ID[:]
+	} else {
+		r.Index = o.ID.Index()
+	}
+	kernel.MarkShared(kernel.JobOf(o), s.Job, v.Refs)
+	if len(v.Refs) > 0 {
+		ro.lineage.persist(s.Link, v.Refs)
+		ro.aliases.AnnounceAliases(s.Link, v.Refs)
+		ro.AnnounceOwners(s.Link, v.Refs...)
+	}
+	ro.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
+	if sequence == 0 {
+		return
+	}
+	if t, ok := o.Producer.(*kernel.Task); ok {
+		ro.capacity.ReportCapacity(s, t.Template, false)
+	}
+	if ro.actors.Get(o.ID.Task()) != nil {
+		ro.lenders.releaseIfUnused(o) // the peer now has its own hold on this node
+	} else if _, ok := o.Producer.(*kernel.Item); !ok && !v.Stored && len(v.Refs) == 0 && o.HeldBy(s.ID) > 0 {
+		if err := ro.Dir.Release(o, s.ID); err != nil { // the peer has the whole value
+			panic("invariant: " + err.Error())
+		}
+	}
+}
+
+// EncodeFor encodes the value of an object for the peer of a link.
+func (ro *Table) EncodeFor(l *kernel.Link, o *ownership.Object) []byte {
+	v := o.Value()
+	if !v.Stored {
+		return ro.overflow.Encoded(o)
+	}
+	return valueForPeer(v, ro.UpstreamOf(o) == nil)
+}
+
+// valueForPeer encodes a value for a peer. For a stored value, the encoding has the size and the stamp instead of the
+// bytes. local says whether the bytes are on this node.
+func valueForPeer(v *ownership.Value, local bool) []byte {
+	if !v.Stored {
+		return v.Encoded
+	}
+	if v.Stamp == 0 {
+		v.Stamp = newStamp()
+	}
+	return objects.AppendTo(v.Encoded, &mobulav1.Value{AwayBytes: v.Size, AwayStamp: v.Stamp, AwayAtSender: local})
+}

@@ -1,0 +1,43 @@
+package execution
+
+import (
+	"math"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+)
+
+const (
+	HistoryMax           = historyMax
+	FailedMax            = failedMax
+	NotableMax           = notableMax
+	MissingDirectoryHint = missingDirectoryHint
+)
+
+var (
+	KindName             = kindName
+	WithMissingDirectory = withMissingDirectory
+)
+
+func (ts *TaskTable) Abandon(t *kernel.Task) { ts.abandon(t) }
+
+func (ts *TaskTable) EncodeError(t *kernel.Task, e *mobulav1.ErrorValue) []byte {
+	return ts.encodeError(t, e)
+}
+
+func (us *UsageSampler) ReportSpilling(total uint64) { us.reportSpilling(total) }
+
+func (op *OrphanTable) Sweep() { op.sweep() }
+
+func (dn *Drainer) MayLeave(values int, size uint64) bool { return dn.mayLeave(values, size) }
+
+// Checked is closed after the first check of a drain.
+func (dn *Drainer) Checked() <-chan struct{} { return dn.progress.checked }
+
+// StopRepeating keeps the drainer from repeating its current notice.
+func (dn *Drainer) StopRepeating() { dn.progress.announced = math.MaxInt64 }
+
+// MarkMoved records that a driver was told to move, and has done so.
+func MarkMoved(driver *kernel.Session) {
+	reconnectionOf(driver).move = driverMove{told: mobulav1.Notice_DRAIN_MOVE, left: true}
+}

@@ -1,0 +1,43 @@
+package execution_test
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/nodetest"
+	"github.com/mobula-dev/mobula/nodemanager/objects"
+)
+
+func TestAnObjectIsLentBeforeTheHoldOfAMovingDriverArrives(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := nodetest.OpenWithCluster(t)
+		d, stranger := w.Driver(func(h *mobulav1.Hello) { h.Reconnects = true }), w.Driver()
+		inner, foreign := d.Put(objects.EmptyValue().Encoded), stranger.Put(objects.EmptyValue().Encoded)
+		outer := d.Put(objects.AppendTo(objects.EmptyValue().Encoded, &mobulav1.Value{Refs: inner[:]}))
+		d.Release(inner)
+		d.Get(outer)
+		nodetest.Expect[*mobulav1.Result](d)
+		w.AwaitObjects(3)
+		w.Locked(func(n *nodetest.Node) {
+			j := kernel.JobOf(n.Dir.Lookup(outer))
+			execution.MarkMoved(j.Driver)
+			newNode := n.Loop.InternalSession(j)
+			defer n.Dir.SessionGone(newNode.ID)
+			for oid, want := range map[id.Object]bool{inner: true, foreign: false} {
+				var r mobulav1.Reply
+				n.Execution.ReconnectNotifier.OnAdopt(newNode,
+					slices.Concat(oid[:], j.ID[:], []byte{execution.AskToLend}), &r, n.Router.Record)
+				if lent := bytes.Equal(r.GetObjectIds(), oid[:]); lent != want {
+					t.Errorf("object %v is lent: %v, want %v", oid, lent, want)
+				}
+			}
+		})
+	})
+}

@@ -1,0 +1,46 @@
+package execution
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/mobula-dev/mobula/nodemanager/activity"
+	"github.com/mobula-dev/mobula/nodemanager/workers"
+)
+
+const (
+	// gpuInterval is the pause between two readings of the GPUs, and gpuRetryInterval the pause after a reading that
+	// has failed.
+	gpuInterval, gpuRetryInterval = 5 * time.Second, time.Minute
+	// gpuTimeout limits a reading. It takes seconds if the driver has to initialize a GPU.
+	gpuTimeout = time.Minute
+)
+
+// WatchGPUs reads the load of the GPUs until the node closes. It gives up if the program hangs, because a process that
+// waits for a broken GPU driver cannot be killed, and such processes would pile up.
+func (us *UsageSampler) WatchGPUs(pool workers.Pool) {
+	path, args := us.Config.GPUMonitor.Command()
+	for {
+		ctx, cancel := context.WithTimeout(us.Ctx, gpuTimeout)
+		output, err := pool.Output(ctx, path, args...)
+		cancel()
+		load, known := us.Config.GPUMonitor.Parse(output)
+		pause := gpuInterval
+		if err != nil || !known {
+			load, pause = activity.GPULoad{}, gpuRetryInterval
+		}
+		us.Loop.Lock()
+		us.gpus = load
+		us.Loop.Unlock()
+		if errors.Is(err, context.DeadlineExceeded) {
+			us.Log.Warn("the load of the GPUs is no longer measured, because the program hangs", "program", path)
+			return
+		}
+		select {
+		case <-us.Ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
