@@ -5,7 +5,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
@@ -83,59 +82,4 @@ func (c eventPort) onTemplate(s *kernel.Session, m *mobulav1.Template) error {
 		return err
 	}
 	return c.Peers.Server.OnTemplate(s.Link, s.Template(number))
-}
-
-// onQuery routes the queries that only nodes send, and passes the others to the node.
-func (c eventPort) onQuery(s *kernel.Session, q *mobulav1.Query) error {
-	r := &mobulav1.Reply{Id: q.GetId()}
-	switch k := q.GetKind().(type) {
-	case *mobulav1.Query_Adopt:
-		c.Execution.ReconnectNotifier.OnAdopt(s, k.Adopt, r, c.Forwarding.Router.Record)
-	case *mobulav1.Query_LocateActor:
-		c.Forwarding.Locator.OnQuery(k.LocateActor, r)
-	case *mobulav1.Query_ReattachActor:
-		c.Recovery.Handover.OnReattach(s, k.ReattachActor, r)
-	case *mobulav1.Query_RenewHolds, *mobulav1.Query_LinkClosed:
-		c.Recovery.Renewer.OnQuery(s, q, r)
-	case *mobulav1.Query_OfferCode:
-		c.Peers.Shipper.OnQuery(s, q, r)
-		return nil
-	case *mobulav1.Query_State:
-		if c.onStateQuery(s, q, r) {
-			return nil
-		}
-		return c.clients.Query(s, q)
-	default:
-		return c.clients.Query(s, q)
-	}
-	c.Kernel.Queries.Reply(s, r)
-	return nil
-}
-
-// onStateQuery reports whether a call of the state API is a request between nodes. If so, the caller must not send r.
-func (c eventPort) onStateQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-	return c.cycles.onQuery(s, q, r) ||
-		c.onOrphanQuery(s, q, r) ||
-		c.Forwarding.Retries.OnQuery(s, q, r) ||
-		c.Forwarding.Specs.OnQuery(s, q, r) ||
-		c.Forwarding.Reconstruction.OnQuery(s, q, r) ||
-		c.Recovery.TakeOverServer.OnQuery(s, q, r)
-}
-
-// onOrphanQuery reports whether a query is about orphans. If so, the caller must not send r.
-func (c eventPort) onOrphanQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-	switch call := q.GetState(); call.GetMethod() {
-	case execution.MarkMethod:
-		c.Execution.Orphans.OnMark(s, call.GetRequest())
-	case summaryMethod:
-		c.orphanSearch.onQuery(s, q, r)
-	case execution.GroupUseMethod:
-		r.State = c.orphanQueries.answerGroupUse(call)
-		c.Kernel.Queries.Reply(s, r)
-	case execution.ReplaceMethod:
-		c.orphanQueries.onReplace(s, q, r)
-	default:
-		return false
-	}
-	return true
 }

@@ -49,12 +49,14 @@ func (oq *orphanQueries) replaceElsewhere(j *kernel.Job, holder id.Actor) (repla
 		if err != nil {
 			return false
 		}
-		answer, err := peers.Call(ctx, oq.peers, l, execution.ReplaceMethod, slices.Concat(holder[:], j.ID[:]))
-		if err != nil || len(answer) != 1 {
+		answer, err := oq.peers.Call(ctx, l, &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_ReplaceOrphan{
+			ReplaceOrphan: &mobulav1.ReplaceOrphan{ActorId: holder[:], JobId: j.ID[:]},
+		}})
+		if err != nil {
 			return false
 		}
-		if outcome := execution.NameOutcome(answer[0]); outcome != execution.HolderUnknown {
-			return outcome == execution.HolderReplaced
+		if outcome := answer.GetNameOutcome(); outcome != mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED {
+			return outcome == mobulav1.NameOutcome_NAME_OUTCOME_REPLACED
 		}
 	}
 	return false
@@ -62,13 +64,14 @@ func (oq *orphanQueries) replaceElsewhere(j *kernel.Job, holder id.Actor) (repla
 
 // onReplace answers a peer's request later, once the name of a killed orphan is free.
 func (oq *orphanQueries) onReplace(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) {
-	outcome := execution.HolderUnknown
-	if request := q.GetState().GetRequest(); len(request) == id.TaskSize+len(id.Job{}) {
-		outcome = oq.names.ReplaceHere(id.Job(request[id.TaskSize:]), id.Actor(request[:id.TaskSize]))
+	outcome := mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED
+	if m := q.GetPeer().GetReplaceOrphan(); len(m.GetActorId()) == id.TaskSize && len(m.GetJobId()) == len(id.Job{}) {
+		outcome = oq.names.ReplaceHere(id.Job(m.GetJobId()), id.Actor(m.GetActorId()))
 	}
 	oq.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
 		// The actor may also have been stopped a moment ago.
-		if r.State = []byte{byte(outcome)}; outcome != execution.HolderStays {
+		r.Peer = &mobulav1.PeerAnswer{NameOutcome: outcome}
+		if outcome != mobulav1.NameOutcome_NAME_OUTCOME_STAYS {
 			return oq.recorder.Flush(ctx)
 		}
 		return nil
@@ -106,17 +109,16 @@ func (oq *orphanQueries) mayUse(j *kernel.Job, node id.Node, p *kernel.Group) bo
 	if err != nil {
 		return true
 	}
-	answer, _ := peers.Call(ctx, oq.peers, l, execution.GroupUseMethod, p.ID[:]) // After an error the answer is empty.
-	return string(answer) != execution.GroupUnused
+	request := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_GroupInUse{GroupInUse: p.ID[:]}}
+	answer, _ := oq.peers.Call(ctx, l, request) // After an error the answer is empty.
+	return !answer.GetGroupUnused()
 }
 
-// answerGroupUse returns the response to a peer's execution.GroupUseMethod.
-func (oq *orphanQueries) answerGroupUse(call *mobulav1.StateCall) []byte {
-	if len(call.GetRequest()) != len(kernel.Group{}.ID) {
-		return nil
+// isUnused reports whether this node has no work in the group with an id. It returns false if the id is malformed.
+func (oq *orphanQueries) isUnused(group []byte) bool {
+	if len(group) != len(kernel.Group{}.ID) {
+		return false
 	}
-	if p := oq.groups.Get([16]byte(call.GetRequest())); p != nil && oq.orphanedGroups.UsedHere(p) {
-		return nil
-	}
-	return []byte(execution.GroupUnused)
+	p := oq.groups.Get([16]byte(group))
+	return p == nil || !oq.orphanedGroups.UsedHere(p)
 }

@@ -3,8 +3,6 @@ package cluster
 import (
 	"context"
 	"encoding/hex"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,9 +18,6 @@ import (
 )
 
 const (
-	// summaryMethod is the method of the StateCall that asks a node for an orphan.Summary. Its request is a
-	// summaryRequest. Both are JSON.
-	summaryMethod = "SummarizeOrphans1"
 	// suspectsInSummary limits a summary and the seeds of a request. Each suspect takes about 200 bytes of a frame of 1
 	// MiB.
 	suspectsInSummary = 3000 // limits.md: orphanSuspects
@@ -30,15 +25,6 @@ const (
 	// that had answered.
 	searchRoundsMax = 6
 )
-
-// summaryRequest asks a node for its summary.
-type summaryRequest struct {
-	// Path has the nodes to which the request is passed on, in order. The last of them answers. If it is empty, the
-	// receiver answers.
-	Path []orphan.Peer `json:"path,omitempty"`
-	// Seeds has the ids of the objects at which the node starts.
-	Seeds []string `json:"seeds,omitempty"`
-}
 
 // orphanSearch asks other nodes whether they can reach the orphans of this node. It asks only the nodes that hold or
 // run what the orphans lead to, and uses only links that are open. So it needs neither the driver nor the control
@@ -155,17 +141,8 @@ func (sr *orphanSearch) ask(ctx context.Context, request summaryRequest) (summar
 		return summary, fmt.Errorf("there is no link to node %s", request.Path[0])
 	}
 	request.Path = request.Path[1:]
-	encoded, err := json.Marshal(request)
-	if err == nil {
-		encoded, err = peers.Call(ctx, sr.peers, l, summaryMethod, encoded)
-	}
-	if err == nil {
-		err = json.Unmarshal(encoded, &summary)
-	}
-	if slices.Contains(summary.Suspects, nil) {
-		return orphan.Summary{}, errors.New("the summary has an empty suspect")
-	}
-	return summary, err
+	answer, err := sr.peers.Call(ctx, l, request.encode())
+	return decodeSummary(answer.GetSummary()), err
 }
 
 // linkTo returns the newest open link of any job to a node, or nil.
@@ -196,13 +173,9 @@ func (sr *orphanSearch) summarize(ids []string) orphan.Summary {
 // onQuery answers a peer's request for a summary later.
 func (sr *orphanSearch) onQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) {
 	sr.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
-		var request summaryRequest
-		if err := json.Unmarshal(q.GetState().GetRequest(), &request); err != nil {
-			return err
-		}
-		summary, err := sr.ask(ctx, request)
+		summary, err := sr.ask(ctx, decodeSummaryRequest(q.GetPeer().GetSummarizeHolds()))
 		if err == nil {
-			r.State, err = json.Marshal(summary)
+			r.Peer = &mobulav1.PeerAnswer{Summary: encodeSummary(summary)}
 		}
 		return err
 	})

@@ -22,9 +22,6 @@ const (
 	orphanBatch = 10_000 // limits.md: searchedOrphans
 	// joinGrace is how long the tasks of a crashed call wait for a retry that the caller's node sends.
 	joinGrace = 5 * time.Second
-	// MarkMethod is the method of the StateCall that tells a peer of an orphan which the peer runs. Its request is the
-	// id of the task or actor.
-	MarkMethod = "MarkOrphan1"
 )
 
 // OrphanTable marks the tasks and actors whose creator was killed or has crashed (orphans_mark.go), and stops them once
@@ -215,9 +212,8 @@ func (op *OrphanTable) tellHost(t *kernel.Task) {
 
 // sendMark sends a query that gets no reply.
 func (op *OrphanTable) sendMark(l *kernel.Link, t *kernel.Task) {
-	call := &mobulav1.StateCall{Method: MarkMethod, Request: t.IDBytes()}
-	op.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_QUERY,
-		&mobulav1.Query{Kind: &mobulav1.Query_State{State: call}})
+	mark := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_MarkOrphan{MarkOrphan: t.IDBytes()}}
+	op.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_QUERY, kernel.PeerQuery(mark))
 }
 
 // OnMark handles a peer's report that an actor which it has forwarded is an orphan, or that it is stopping a forwarded

@@ -9,16 +9,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
-const (
-	// GroupUseMethod is the method of the StateCall that asks a node whether it has work in a group. Its request is the
-	// group's id.
-	GroupUseMethod = "GroupInUse1"
-	// GroupUnused is the response to GroupUseMethod of a node that has no such work.
-	GroupUnused = "unused"
-	// groupChecks is how many checks in a row must find a group empty. One check can miss work that moves between
-	// nodes.
-	groupChecks = 2
-)
+// groupChecks is how many checks in a row must find a group empty. One check can miss work that moves between nodes.
+const groupChecks = 2
 
 // OrphanedGroups removes the placement groups whose creator has died, once no work is left in them (ADR 49). A group
 // has no reference count, so holding it does not keep it.

@@ -9,20 +9,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
-// ReplaceMethod is the method of the StateCall that asks a node to kill an orphan whose name a new actor wants. A
-// client sends a GetActor, and gets an empty response. A peer sends the ids of the orphan and of the new actor's job,
-// and gets one byte, which is a NameOutcome.
+// ReplaceMethod is the method of the StateCall with which a client asks its node to kill an orphan whose name a new
+// actor wants. Its request is a GetActor, and its response is empty.
 const ReplaceMethod = "ReplaceOrphan1"
-
-// NameOutcome is a node's answer to ReplaceMethod.
-type NameOutcome byte
-
-// The outcomes are part of the protocol between nodes.
-const (
-	HolderUnknown  NameOutcome = iota // the node does not decide about the actor
-	HolderStays                       // the actor is no orphan, or belongs to another job
-	HolderReplaced                    // the actor was an orphan and is dead, and the control plane has been told
-)
 
 // NameReclaimer handles a name that is taken. If an orphan of the same job has the name, the orphan is killed, even if
 // it is held.
@@ -39,8 +28,12 @@ type NameReclaimer struct {
 
 // replaceOrphan kills the actor that has a name, if it is an orphan of the job. It calls then under the lock.
 func (nr *NameReclaimer) replaceOrphan(j *kernel.Job, holder id.Actor, then func(replaced bool)) {
-	if outcome := nr.ReplaceHere(j.ID, holder); outcome != HolderUnknown || nr.Config.Network == nil {
-		then(outcome == HolderReplaced)
+	if outcome := nr.ReplaceHere(
+		j.ID,
+		holder,
+	); outcome != mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED ||
+		nr.Config.Network == nil {
+		then(outcome == mobulav1.NameOutcome_NAME_OUTCOME_REPLACED)
 		return
 	}
 	nr.Loop.GoBackground(func() {
@@ -50,17 +43,17 @@ func (nr *NameReclaimer) replaceOrphan(j *kernel.Job, holder id.Actor, then func
 }
 
 // ReplaceHere kills an actor if this node knows that it is an orphan of a job.
-func (nr *NameReclaimer) ReplaceHere(jid id.Job, holder id.Actor) NameOutcome {
+func (nr *NameReclaimer) ReplaceHere(jid id.Job, holder id.Actor) mobulav1.NameOutcome {
 	switch a := nr.actors.Get(holder); {
 	case a == nil || a.Creation == nil || a.ID != holder || isEnding(a):
-		return HolderUnknown
+		return mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED
 	case isOrphan(a.Creation) && a.Job.ID == jid:
 		nr.orphans.stop(a.Creation, "its creator had died, and its job created another actor with its name")
-		return HolderReplaced
+		return mobulav1.NameOutcome_NAME_OUTCOME_REPLACED
 	case a.Creation.ForwardedHere(): // The mark may be on its way.
-		return HolderUnknown
+		return mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED
 	default:
-		return HolderStays
+		return mobulav1.NameOutcome_NAME_OUTCOME_STAYS
 	}
 }
 
@@ -80,9 +73,9 @@ func (nr *NameReclaimer) OnClientQuery(s *kernel.Session, q *mobulav1.Query, r *
 		if err != nil || record == nil || record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 			return err
 		}
-		outcome := HolderUnknown
+		outcome := mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED
 		nr.Loop.Locked(func() { outcome = nr.ReplaceHere(s.Job.ID, holder) })
-		if outcome == HolderUnknown && nr.Config.Network != nil {
+		if outcome == mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED && nr.Config.Network != nil {
 			nr.Cluster.Actors.ReplaceOrphan(s.Job, holder)
 		}
 		return nil

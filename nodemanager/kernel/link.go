@@ -90,3 +90,8 @@ func (l *Link) Lost(err error) *mobulav1.ErrorValue {
 	}
 	return e
 }
+
+// PeerQuery returns the query that carries a request to a peer.
+func PeerQuery(m *mobulav1.PeerRequest) *mobulav1.Query {
+	return &mobulav1.Query{Kind: &mobulav1.Query_Peer{Peer: m}}
+}

@@ -8,19 +8,19 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
-// Suspect is an object that its node can reach only through peers and other suspects. Nodes exchange it as JSON.
+// Suspect is an object that its node can reach only through peers and other suspects.
 type Suspect struct {
 	// Object is the object's id.
-	Object string `json:"object"`
+	Object string
 	// Stamp is unique on the node. It changes whenever the object gets a hold.
-	Stamp uint64 `json:"stamp"`
+	Stamp uint64
 	// Keeps has the stamps of the suspects that are reachable if this suspect is.
-	Keeps []uint64 `json:"keeps,omitempty"`
+	Keeps []uint64
 	// Peers has a peer for each hold that the peer has on the object.
-	Peers []Peer `json:"peers,omitempty"`
+	Peers []Peer
 	// Upstreams and Witnesses are as in Description.
-	Upstreams []Peer `json:"upstreams,omitempty"`
-	Witnesses []Peer `json:"witnesses,omitempty"`
+	Upstreams []Peer
+	Witnesses []Peer
 }
 
 // sameAs reports whether nothing has happened between two descriptions of a suspect that could have made it reachable.
@@ -32,9 +32,9 @@ func (s *Suspect) sameAs(later *Suspect) bool {
 // Summary is the part of a node's graph in which other nodes have a say.
 type Summary struct {
 	// Suspects has the suspects that other nodes know, and the suspects that they keep.
-	Suspects []*Suspect `json:"suspects,omitempty"`
+	Suspects []*Suspect
 	// Holders names the holders of some seeds that are reachable, by the ids of the seeds.
-	Holders map[string]string `json:"holders,omitempty"`
+	Holders map[string]string
 }
 
 // holdersMax limits Summary.Holders, which only serves warnings.

@@ -32,7 +32,7 @@ func (rt *router) Query(s *kernel.Session, q *mobulav1.Query) error {
 		return nil
 	case *mobulav1.Query_Adopt:
 		return rt.Execution.Reconnector.OnAdopt(s, q)
-	case *mobulav1.Query_LocateActor:
+	case *mobulav1.Query_LocateActor, *mobulav1.Query_Peer:
 		return &wire.ProtocolError{Reason: "query that only a node sends"}
 	case *mobulav1.Query_Leave:
 		rt.Execution.ReconnectNotifier.OnLeave(s)

@@ -349,6 +349,59 @@ func (Draining) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_session_proto_rawDescGZIP(), []int{2}
 }
 
+// NameOutcome says what a node has done about an actor whose name a new actor wants.
+type NameOutcome int32
+
+const (
+	// The node does not decide about the actor.
+	NameOutcome_NAME_OUTCOME_UNSPECIFIED NameOutcome = 0
+	// The actor is no orphan, or belongs to another job.
+	NameOutcome_NAME_OUTCOME_STAYS NameOutcome = 1
+	// The actor was an orphan and is dead, and the control plane has been told.
+	NameOutcome_NAME_OUTCOME_REPLACED NameOutcome = 2
+)
+
+// Enum value maps for NameOutcome.
+var (
+	NameOutcome_name = map[int32]string{
+		0: "NAME_OUTCOME_UNSPECIFIED",
+		1: "NAME_OUTCOME_STAYS",
+		2: "NAME_OUTCOME_REPLACED",
+	}
+	NameOutcome_value = map[string]int32{
+		"NAME_OUTCOME_UNSPECIFIED": 0,
+		"NAME_OUTCOME_STAYS":       1,
+		"NAME_OUTCOME_REPLACED":    2,
+	}
+)
+
+func (x NameOutcome) Enum() *NameOutcome {
+	p := new(NameOutcome)
+	*p = x
+	return p
+}
+
+func (x NameOutcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NameOutcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_session_proto_enumTypes[3].Descriptor()
+}
+
+func (NameOutcome) Type() protoreflect.EnumType {
+	return &file_mobula_v1_session_proto_enumTypes[3]
+}
+
+func (x NameOutcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NameOutcome.Descriptor instead.
+func (NameOutcome) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{3}
+}
+
 // Why a node returns a call to the caller's node, which alone retries calls.
 type CallReturn int32
 
@@ -390,11 +443,11 @@ func (x CallReturn) String() string {
 }
 
 func (CallReturn) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[3].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[4].Descriptor()
 }
 
 func (CallReturn) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[3]
+	return &file_mobula_v1_session_proto_enumTypes[4]
 }
 
 func (x CallReturn) Number() protoreflect.EnumNumber {
@@ -403,7 +456,7 @@ func (x CallReturn) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CallReturn.Descriptor instead.
 func (CallReturn) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{3}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{4}
 }
 
 // PlacementGroupStrategy says how the bundles of a group are placed on nodes.
@@ -451,11 +504,11 @@ func (x PlacementGroupStrategy) String() string {
 }
 
 func (PlacementGroupStrategy) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[4].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[5].Descriptor()
 }
 
 func (PlacementGroupStrategy) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[4]
+	return &file_mobula_v1_session_proto_enumTypes[5]
 }
 
 func (x PlacementGroupStrategy) Number() protoreflect.EnumNumber {
@@ -464,7 +517,7 @@ func (x PlacementGroupStrategy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupStrategy.Descriptor instead.
 func (PlacementGroupStrategy) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{4}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{5}
 }
 
 // Op is the kind of the message.
@@ -524,11 +577,11 @@ func (x Location_Op) String() string {
 }
 
 func (Location_Op) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[5].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[6].Descriptor()
 }
 
 func (Location_Op) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[5]
+	return &file_mobula_v1_session_proto_enumTypes[6]
 }
 
 func (x Location_Op) Number() protoreflect.EnumNumber {
@@ -581,11 +634,11 @@ func (x Notice_Kind) String() string {
 }
 
 func (Notice_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[6].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[7].Descriptor()
 }
 
 func (Notice_Kind) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[6]
+	return &file_mobula_v1_session_proto_enumTypes[7]
 }
 
 func (x Notice_Kind) Number() protoreflect.EnumNumber {
@@ -638,11 +691,11 @@ func (x Notice_Drain) String() string {
 }
 
 func (Notice_Drain) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[7].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[8].Descriptor()
 }
 
 func (Notice_Drain) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[7]
+	return &file_mobula_v1_session_proto_enumTypes[8]
 }
 
 func (x Notice_Drain) Number() protoreflect.EnumNumber {
@@ -703,11 +756,11 @@ func (x ActorLocation_State) String() string {
 }
 
 func (ActorLocation_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[8].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[9].Descriptor()
 }
 
 func (ActorLocation_State) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[8]
+	return &file_mobula_v1_session_proto_enumTypes[9]
 }
 
 func (x ActorLocation_State) Number() protoreflect.EnumNumber {
@@ -716,7 +769,7 @@ func (x ActorLocation_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ActorLocation_State.Descriptor instead.
 func (ActorLocation_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31, 0}
 }
 
 // Its lifecycle state.
@@ -760,11 +813,11 @@ func (x PlacementGroupInfo_State) String() string {
 }
 
 func (PlacementGroupInfo_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[9].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[10].Descriptor()
 }
 
 func (PlacementGroupInfo_State) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[9]
+	return &file_mobula_v1_session_proto_enumTypes[10]
 }
 
 func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
@@ -773,7 +826,7 @@ func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupInfo_State.Descriptor instead.
 func (PlacementGroupInfo_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40, 0}
 }
 
 // Op is an operation on the table.
@@ -829,11 +882,11 @@ func (x KeyValue_Op) String() string {
 }
 
 func (KeyValue_Op) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_session_proto_enumTypes[10].Descriptor()
+	return file_mobula_v1_session_proto_enumTypes[11].Descriptor()
 }
 
 func (KeyValue_Op) Type() protoreflect.EnumType {
-	return &file_mobula_v1_session_proto_enumTypes[10]
+	return &file_mobula_v1_session_proto_enumTypes[11]
 }
 
 func (x KeyValue_Op) Number() protoreflect.EnumNumber {
@@ -842,7 +895,7 @@ func (x KeyValue_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeyValue_Op.Descriptor instead.
 func (KeyValue_Op) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44, 0}
 }
 
 // FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -3229,6 +3282,7 @@ type Query struct {
 	//	*Query_Adopt
 	//	*Query_Leave
 	//	*Query_CopyBlock
+	//	*Query_Peer
 	Kind isQuery_Kind `protobuf_oneof:"kind"`
 	// With copy_block: the bytes to write. If there are none, the block is read.
 	BlockData     []byte `protobuf:"bytes,51,opt,name=block_data,json=blockData,proto3" json:"block_data,omitempty"`
@@ -3461,6 +3515,15 @@ func (x *Query) GetCopyBlock() *Block {
 	return nil
 }
 
+func (x *Query) GetPeer() *PeerRequest {
+	if x != nil {
+		if x, ok := x.Kind.(*Query_Peer); ok {
+			return x.Peer
+		}
+	}
+	return nil
+}
+
 func (x *Query) GetBlockData() []byte {
 	if x != nil {
 		return x.BlockData
@@ -3576,6 +3639,11 @@ type Query_CopyBlock struct {
 	CopyBlock *Block `protobuf:"bytes,50,opt,name=copy_block,json=copyBlock,proto3,oneof"`
 }
 
+type Query_Peer struct {
+	// A request about work that involves both nodes. Only nodes ask this.
+	Peer *PeerRequest `protobuf:"bytes,90,opt,name=peer,proto3,oneof"`
+}
+
 func (*Query_GetActor) isQuery_Kind() {}
 
 func (*Query_KeyValue) isQuery_Kind() {}
@@ -3616,6 +3684,635 @@ func (*Query_Leave) isQuery_Kind() {}
 
 func (*Query_CopyBlock) isQuery_Kind() {}
 
+func (*Query_Peer) isQuery_Kind() {}
+
+// PeerRequest is a query that one node sends to another.
+type PeerRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What is asked.
+	//
+	// Types that are valid to be assigned to Kind:
+	//
+	//	*PeerRequest_AnnounceRetry
+	//	*PeerRequest_KeepActorSpec
+	//	*PeerRequest_ReleaseActorSpec
+	//	*PeerRequest_ActorForReconstruction
+	//	*PeerRequest_TakeOver
+	//	*PeerRequest_MarkOrphan
+	//	*PeerRequest_GroupInUse
+	//	*PeerRequest_ReplaceOrphan
+	//	*PeerRequest_SummarizeHolds
+	Kind          isPeerRequest_Kind `protobuf_oneof:"kind"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerRequest) Reset() {
+	*x = PeerRequest{}
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerRequest) ProtoMessage() {}
+
+func (x *PeerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
+func (*PeerRequest) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *PeerRequest) GetKind() isPeerRequest_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetAnnounceRetry() *TaskAttempts {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_AnnounceRetry); ok {
+			return x.AnnounceRetry
+		}
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetKeepActorSpec() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_KeepActorSpec); ok {
+			return x.KeepActorSpec
+		}
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetReleaseActorSpec() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_ReleaseActorSpec); ok {
+			return x.ReleaseActorSpec
+		}
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetActorForReconstruction() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_ActorForReconstruction); ok {
+			return x.ActorForReconstruction
+		}
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetTakeOver() *TakeOver {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_TakeOver); ok {
+			return x.TakeOver
+		}
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetMarkOrphan() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_MarkOrphan); ok {
+			return x.MarkOrphan
+		}
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetGroupInUse() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_GroupInUse); ok {
+			return x.GroupInUse
+		}
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetReplaceOrphan() *ReplaceOrphan {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_ReplaceOrphan); ok {
+			return x.ReplaceOrphan
+		}
+	}
+	return nil
+}
+
+func (x *PeerRequest) GetSummarizeHolds() *SummarizeHolds {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_SummarizeHolds); ok {
+			return x.SummarizeHolds
+		}
+	}
+	return nil
+}
+
+type isPeerRequest_Kind interface {
+	isPeerRequest_Kind()
+}
+
+type PeerRequest_AnnounceRetry struct {
+	// To the owner of a forwarded task: the sender wants to retry it. The reply has an error if the task must not run again.
+	AnnounceRetry *TaskAttempts `protobuf:"bytes,1,opt,name=announce_retry,json=announceRetry,proto3,oneof"`
+}
+
+type PeerRequest_KeepActorSpec struct {
+	// To the creator of the actor with this id: keep its spec. The answer has the id again, unless the creator has no spec.
+	KeepActorSpec []byte `protobuf:"bytes,2,opt,name=keep_actor_spec,json=keepActorSpec,proto3,oneof"`
+}
+
+type PeerRequest_ReleaseActorSpec struct {
+	// Reverses one keep_actor_spec. It gets no reply.
+	ReleaseActorSpec []byte `protobuf:"bytes,3,opt,name=release_actor_spec,json=releaseActorSpec,proto3,oneof"`
+}
+
+type PeerRequest_ActorForReconstruction struct {
+	// To the creator of the actor with this id: an actor at which its calls can be repeated. If the answer has an id, it comes with a
+	// hold on that actor's handle.
+	ActorForReconstruction []byte `protobuf:"bytes,4,opt,name=actor_for_reconstruction,json=actorForReconstruction,proto3,oneof"`
+}
+
+type PeerRequest_TakeOver struct {
+	// To a node that has a job: take over objects whose owner has died. The reply follows the receiver's claims.
+	TakeOver *TakeOver `protobuf:"bytes,5,opt,name=take_over,json=takeOver,proto3,oneof"`
+}
+
+type PeerRequest_MarkOrphan struct {
+	// To the node that runs the task or the actor with this id: it is an orphan. It gets no reply.
+	MarkOrphan []byte `protobuf:"bytes,6,opt,name=mark_orphan,json=markOrphan,proto3,oneof"`
+}
+
+type PeerRequest_GroupInUse struct {
+	// Whether the receiver has work in the placement group with this id.
+	GroupInUse []byte `protobuf:"bytes,7,opt,name=group_in_use,json=groupInUse,proto3,oneof"`
+}
+
+type PeerRequest_ReplaceOrphan struct {
+	// Kills an actor if it is an orphan whose name a new actor wants.
+	ReplaceOrphan *ReplaceOrphan `protobuf:"bytes,8,opt,name=replace_orphan,json=replaceOrphan,proto3,oneof"`
+}
+
+type PeerRequest_SummarizeHolds struct {
+	// The receiver's part of a search for work that nobody can reach.
+	SummarizeHolds *SummarizeHolds `protobuf:"bytes,9,opt,name=summarize_holds,json=summarizeHolds,proto3,oneof"`
+}
+
+func (*PeerRequest_AnnounceRetry) isPeerRequest_Kind() {}
+
+func (*PeerRequest_KeepActorSpec) isPeerRequest_Kind() {}
+
+func (*PeerRequest_ReleaseActorSpec) isPeerRequest_Kind() {}
+
+func (*PeerRequest_ActorForReconstruction) isPeerRequest_Kind() {}
+
+func (*PeerRequest_TakeOver) isPeerRequest_Kind() {}
+
+func (*PeerRequest_MarkOrphan) isPeerRequest_Kind() {}
+
+func (*PeerRequest_GroupInUse) isPeerRequest_Kind() {}
+
+func (*PeerRequest_ReplaceOrphan) isPeerRequest_Kind() {}
+
+func (*PeerRequest_SummarizeHolds) isPeerRequest_Kind() {}
+
+// PeerAnswer answers a PeerRequest.
+type PeerAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For keep_actor_spec and actor_for_reconstruction: an actor's id, 16 bytes, or nothing.
+	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	// For group_in_use: the node has no work in the group.
+	GroupUnused bool `protobuf:"varint,2,opt,name=group_unused,json=groupUnused,proto3" json:"group_unused,omitempty"`
+	// For replace_orphan.
+	NameOutcome NameOutcome `protobuf:"varint,3,opt,name=name_outcome,json=nameOutcome,proto3,enum=mobula.v1.NameOutcome" json:"name_outcome,omitempty"`
+	// For summarize_holds.
+	Summary       *HoldSummary `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerAnswer) Reset() {
+	*x = PeerAnswer{}
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerAnswer) ProtoMessage() {}
+
+func (x *PeerAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerAnswer.ProtoReflect.Descriptor instead.
+func (*PeerAnswer) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *PeerAnswer) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
+func (x *PeerAnswer) GetGroupUnused() bool {
+	if x != nil {
+		return x.GroupUnused
+	}
+	return false
+}
+
+func (x *PeerAnswer) GetNameOutcome() NameOutcome {
+	if x != nil {
+		return x.NameOutcome
+	}
+	return NameOutcome_NAME_OUTCOME_UNSPECIFIED
+}
+
+func (x *PeerAnswer) GetSummary() *HoldSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
+// TakeOver names objects whose tasks or actors belong to one job, and whose owner has died.
+type TakeOver struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job, 16 bytes.
+	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	// The owners that are gone, the latest last.
+	Lost []*PeerAddress `protobuf:"bytes,2,rep,name=lost,proto3" json:"lost,omitempty"`
+	// The ids of the objects, 20 bytes each.
+	ObjectIds     []byte `protobuf:"bytes,3,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeOver) Reset() {
+	*x = TakeOver{}
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeOver) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeOver) ProtoMessage() {}
+
+func (x *TakeOver) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeOver.ProtoReflect.Descriptor instead.
+func (*TakeOver) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *TakeOver) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
+func (x *TakeOver) GetLost() []*PeerAddress {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *TakeOver) GetObjectIds() []byte {
+	if x != nil {
+		return x.ObjectIds
+	}
+	return nil
+}
+
+// ReplaceOrphan names the actor that has a name, and the job whose new actor wants that name.
+type ReplaceOrphan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The actor, 16 bytes.
+	ActorId []byte `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	// The job, 16 bytes.
+	JobId         []byte `protobuf:"bytes,2,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplaceOrphan) Reset() {
+	*x = ReplaceOrphan{}
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplaceOrphan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplaceOrphan) ProtoMessage() {}
+
+func (x *ReplaceOrphan) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplaceOrphan.ProtoReflect.Descriptor instead.
+func (*ReplaceOrphan) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ReplaceOrphan) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
+func (x *ReplaceOrphan) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
+// SummarizeHolds asks a node which of its objects only other nodes may still reach.
+type SummarizeHolds struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ids of the nodes to which the request is passed on, in order. The last of them answers. If there is none, the receiver answers.
+	Path [][]byte `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
+	// The ids of the objects at which the node starts, 20 bytes each.
+	Seeds []byte `protobuf:"bytes,2,opt,name=seeds,proto3" json:"seeds,omitempty"`
+	// The search is for idle actors that hold only each other. Otherwise it is for orphans.
+	IdleActors    bool `protobuf:"varint,3,opt,name=idle_actors,json=idleActors,proto3" json:"idle_actors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SummarizeHolds) Reset() {
+	*x = SummarizeHolds{}
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SummarizeHolds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SummarizeHolds) ProtoMessage() {}
+
+func (x *SummarizeHolds) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SummarizeHolds.ProtoReflect.Descriptor instead.
+func (*SummarizeHolds) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *SummarizeHolds) GetPath() [][]byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *SummarizeHolds) GetSeeds() []byte {
+	if x != nil {
+		return x.Seeds
+	}
+	return nil
+}
+
+func (x *SummarizeHolds) GetIdleActors() bool {
+	if x != nil {
+		return x.IdleActors
+	}
+	return false
+}
+
+// HoldSummary is the part of a node's graph of holds in which other nodes have a say.
+type HoldSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The objects that the node can reach only through peers and through each other.
+	Suspects []*Suspect `protobuf:"bytes,1,rep,name=suspects,proto3" json:"suspects,omitempty"`
+	// For some seeds that the node can reach: their holders in words, by their ids in hexadecimal.
+	Holders       map[string]string `protobuf:"bytes,2,rep,name=holders,proto3" json:"holders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldSummary) Reset() {
+	*x = HoldSummary{}
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldSummary) ProtoMessage() {}
+
+func (x *HoldSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldSummary.ProtoReflect.Descriptor instead.
+func (*HoldSummary) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *HoldSummary) GetSuspects() []*Suspect {
+	if x != nil {
+		return x.Suspects
+	}
+	return nil
+}
+
+func (x *HoldSummary) GetHolders() map[string]string {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
+// Suspect is an object in a HoldSummary.
+type Suspect struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The object's id, 20 bytes.
+	ObjectId []byte `protobuf:"bytes,1,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
+	// It is unique on the node, and changes whenever the object gets a hold.
+	Stamp uint64 `protobuf:"varint,2,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// The stamps of the suspects that are reachable if this one is.
+	Keeps []uint64 `protobuf:"varint,3,rep,packed,name=keeps,proto3" json:"keeps,omitempty"`
+	// A node's id for each hold that this node has granted to it.
+	Peers [][]byte `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty"`
+	// A node's id for each hold that this node has there.
+	Upstreams [][]byte `protobuf:"bytes,5,rep,name=upstreams,proto3" json:"upstreams,omitempty"`
+	// The ids of further nodes that may use the object without a hold.
+	Witnesses [][]byte `protobuf:"bytes,6,rep,name=witnesses,proto3" json:"witnesses,omitempty"`
+	// The object's actor must keep running, so all that leads to it stays unless it is reachable otherwise.
+	Pinned bool `protobuf:"varint,7,opt,name=pinned,proto3" json:"pinned,omitempty"`
+	// For the handle of an actor with its own process: how many submissions and puts that process has made.
+	Work          uint64 `protobuf:"varint,8,opt,name=work,proto3" json:"work,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Suspect) Reset() {
+	*x = Suspect{}
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Suspect) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Suspect) ProtoMessage() {}
+
+func (x *Suspect) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Suspect.ProtoReflect.Descriptor instead.
+func (*Suspect) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Suspect) GetObjectId() []byte {
+	if x != nil {
+		return x.ObjectId
+	}
+	return nil
+}
+
+func (x *Suspect) GetStamp() uint64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *Suspect) GetKeeps() []uint64 {
+	if x != nil {
+		return x.Keeps
+	}
+	return nil
+}
+
+func (x *Suspect) GetPeers() [][]byte {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *Suspect) GetUpstreams() [][]byte {
+	if x != nil {
+		return x.Upstreams
+	}
+	return nil
+}
+
+func (x *Suspect) GetWitnesses() [][]byte {
+	if x != nil {
+		return x.Witnesses
+	}
+	return nil
+}
+
+func (x *Suspect) GetPinned() bool {
+	if x != nil {
+		return x.Pinned
+	}
+	return false
+}
+
+func (x *Suspect) GetWork() uint64 {
+	if x != nil {
+		return x.Work
+	}
+	return 0
+}
+
 // RenewHolds asks a node for holds on objects. The node gives a hold only if it holds the object at no other node, so holds form no cycle.
 type RenewHolds struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3629,7 +4326,7 @@ type RenewHolds struct {
 
 func (x *RenewHolds) Reset() {
 	*x = RenewHolds{}
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +4338,7 @@ func (x *RenewHolds) String() string {
 func (*RenewHolds) ProtoMessage() {}
 
 func (x *RenewHolds) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[21]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +4351,7 @@ func (x *RenewHolds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewHolds.ProtoReflect.Descriptor instead.
 func (*RenewHolds) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RenewHolds) GetObjectIds() []byte {
@@ -3684,7 +4381,7 @@ type ObjectsAt struct {
 
 func (x *ObjectsAt) Reset() {
 	*x = ObjectsAt{}
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +4393,7 @@ func (x *ObjectsAt) String() string {
 func (*ObjectsAt) ProtoMessage() {}
 
 func (x *ObjectsAt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[22]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +4406,7 @@ func (x *ObjectsAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectsAt.ProtoReflect.Descriptor instead.
 func (*ObjectsAt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ObjectsAt) GetNode() *PeerAddress {
@@ -3739,7 +4436,7 @@ type Reborrow struct {
 
 func (x *Reborrow) Reset() {
 	*x = Reborrow{}
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +4448,7 @@ func (x *Reborrow) String() string {
 func (*Reborrow) ProtoMessage() {}
 
 func (x *Reborrow) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +4461,7 @@ func (x *Reborrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reborrow.ProtoReflect.Descriptor instead.
 func (*Reborrow) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Reborrow) GetObjectIds() []byte {
@@ -3802,7 +4499,7 @@ type ActorLocation struct {
 
 func (x *ActorLocation) Reset() {
 	*x = ActorLocation{}
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +4511,7 @@ func (x *ActorLocation) String() string {
 func (*ActorLocation) ProtoMessage() {}
 
 func (x *ActorLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +4524,7 @@ func (x *ActorLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorLocation.ProtoReflect.Descriptor instead.
 func (*ActorLocation) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ActorLocation) GetState() ActorLocation_State {
@@ -3887,7 +4584,7 @@ type PeerAddress struct {
 
 func (x *PeerAddress) Reset() {
 	*x = PeerAddress{}
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3899,7 +4596,7 @@ func (x *PeerAddress) String() string {
 func (*PeerAddress) ProtoMessage() {}
 
 func (x *PeerAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3912,7 +4609,7 @@ func (x *PeerAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerAddress.ProtoReflect.Descriptor instead.
 func (*PeerAddress) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PeerAddress) GetNodeId() []byte {
@@ -3952,7 +4649,7 @@ type ServedModule struct {
 
 func (x *ServedModule) Reset() {
 	*x = ServedModule{}
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3964,7 +4661,7 @@ func (x *ServedModule) String() string {
 func (*ServedModule) ProtoMessage() {}
 
 func (x *ServedModule) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3977,7 +4674,7 @@ func (x *ServedModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModule.ProtoReflect.Descriptor instead.
 func (*ServedModule) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ServedModule) GetSchema() string {
@@ -4015,7 +4712,7 @@ type OfferCode struct {
 
 func (x *OfferCode) Reset() {
 	*x = OfferCode{}
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4027,7 +4724,7 @@ func (x *OfferCode) String() string {
 func (*OfferCode) ProtoMessage() {}
 
 func (x *OfferCode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4040,7 +4737,7 @@ func (x *OfferCode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCode.ProtoReflect.Descriptor instead.
 func (*OfferCode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *OfferCode) GetPath() string {
@@ -4070,7 +4767,7 @@ type StateCall struct {
 
 func (x *StateCall) Reset() {
 	*x = StateCall{}
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4082,7 +4779,7 @@ func (x *StateCall) String() string {
 func (*StateCall) ProtoMessage() {}
 
 func (x *StateCall) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4095,7 +4792,7 @@ func (x *StateCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCall.ProtoReflect.Descriptor instead.
 func (*StateCall) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StateCall) GetMethod() string {
@@ -4135,7 +4832,7 @@ type CreatePlacementGroup struct {
 
 func (x *CreatePlacementGroup) Reset() {
 	*x = CreatePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4844,7 @@ func (x *CreatePlacementGroup) String() string {
 func (*CreatePlacementGroup) ProtoMessage() {}
 
 func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4857,7 @@ func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlacementGroup.ProtoReflect.Descriptor instead.
 func (*CreatePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CreatePlacementGroup) GetPlacementGroupId() []byte {
@@ -4222,7 +4919,7 @@ type Bundle struct {
 
 func (x *Bundle) Reset() {
 	*x = Bundle{}
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4234,7 +4931,7 @@ func (x *Bundle) String() string {
 func (*Bundle) ProtoMessage() {}
 
 func (x *Bundle) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4247,7 +4944,7 @@ func (x *Bundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
 func (*Bundle) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Bundle) GetResources() map[string]int64 {
@@ -4282,7 +4979,7 @@ type RemovePlacementGroup struct {
 
 func (x *RemovePlacementGroup) Reset() {
 	*x = RemovePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4294,7 +4991,7 @@ func (x *RemovePlacementGroup) String() string {
 func (*RemovePlacementGroup) ProtoMessage() {}
 
 func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4307,7 +5004,7 @@ func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePlacementGroup.ProtoReflect.Descriptor instead.
 func (*RemovePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RemovePlacementGroup) GetPlacementGroupId() []byte {
@@ -4330,7 +5027,7 @@ type ListPlacementGroups struct {
 
 func (x *ListPlacementGroups) Reset() {
 	*x = ListPlacementGroups{}
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4342,7 +5039,7 @@ func (x *ListPlacementGroups) String() string {
 func (*ListPlacementGroups) ProtoMessage() {}
 
 func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4355,7 +5052,7 @@ func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroups.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroups) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListPlacementGroups) GetPlacementGroupId() []byte {
@@ -4395,7 +5092,7 @@ type PlacementGroupInfo struct {
 
 func (x *PlacementGroupInfo) Reset() {
 	*x = PlacementGroupInfo{}
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4407,7 +5104,7 @@ func (x *PlacementGroupInfo) String() string {
 func (*PlacementGroupInfo) ProtoMessage() {}
 
 func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4420,7 +5117,7 @@ func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupInfo.ProtoReflect.Descriptor instead.
 func (*PlacementGroupInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PlacementGroupInfo) GetPlacementGroupId() []byte {
@@ -4483,7 +5180,7 @@ type ListNamedActors struct {
 
 func (x *ListNamedActors) Reset() {
 	*x = ListNamedActors{}
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4495,7 +5192,7 @@ func (x *ListNamedActors) String() string {
 func (*ListNamedActors) ProtoMessage() {}
 
 func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4508,7 +5205,7 @@ func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamedActors.ProtoReflect.Descriptor instead.
 func (*ListNamedActors) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListNamedActors) GetAllNamespaces() bool {
@@ -4531,7 +5228,7 @@ type NamedActor struct {
 
 func (x *NamedActor) Reset() {
 	*x = NamedActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4543,7 +5240,7 @@ func (x *NamedActor) String() string {
 func (*NamedActor) ProtoMessage() {}
 
 func (x *NamedActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4556,7 +5253,7 @@ func (x *NamedActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedActor.ProtoReflect.Descriptor instead.
 func (*NamedActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *NamedActor) GetName() string {
@@ -4588,7 +5285,7 @@ type GetActor struct {
 
 func (x *GetActor) Reset() {
 	*x = GetActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4600,7 +5297,7 @@ func (x *GetActor) String() string {
 func (*GetActor) ProtoMessage() {}
 
 func (x *GetActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4613,7 +5310,7 @@ func (x *GetActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActor.ProtoReflect.Descriptor instead.
 func (*GetActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetActor) GetName() string {
@@ -4656,7 +5353,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +5365,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +5378,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *KeyValue) GetOp() KeyValue_Op {
@@ -4728,7 +5425,7 @@ type ResourcesQuery struct {
 
 func (x *ResourcesQuery) Reset() {
 	*x = ResourcesQuery{}
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +5437,7 @@ func (x *ResourcesQuery) String() string {
 func (*ResourcesQuery) ProtoMessage() {}
 
 func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +5450,7 @@ func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesQuery.ProtoReflect.Descriptor instead.
 func (*ResourcesQuery) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 // StartPermit asks whether the worker may start its next task, which has Execute.needs_permit. The reply allows that, and its permit_ns
@@ -4766,7 +5463,7 @@ type StartPermit struct {
 
 func (x *StartPermit) Reset() {
 	*x = StartPermit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4778,7 +5475,7 @@ func (x *StartPermit) String() string {
 func (*StartPermit) ProtoMessage() {}
 
 func (x *StartPermit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4791,7 +5488,7 @@ func (x *StartPermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPermit.ProtoReflect.Descriptor instead.
 func (*StartPermit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 // ExplainTask asks why a task has not finished.
@@ -4805,7 +5502,7 @@ type ExplainTask struct {
 
 func (x *ExplainTask) Reset() {
 	*x = ExplainTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4817,7 +5514,7 @@ func (x *ExplainTask) String() string {
 func (*ExplainTask) ProtoMessage() {}
 
 func (x *ExplainTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4830,7 +5527,7 @@ func (x *ExplainTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTask.ProtoReflect.Descriptor instead.
 func (*ExplainTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ExplainTask) GetObjectId() []byte {
@@ -4880,14 +5577,16 @@ type Reply struct {
 	// The bytes that Query.copy_block has read.
 	BlockData []byte `protobuf:"bytes,50,opt,name=block_data,json=blockData,proto3" json:"block_data,omitempty"`
 	// The answer to locate_actor. If the error is set too, the actor is dead.
-	Location      *ActorLocation `protobuf:"bytes,60,opt,name=location,proto3" json:"location,omitempty"`
+	Location *ActorLocation `protobuf:"bytes,60,opt,name=location,proto3" json:"location,omitempty"`
+	// The answer to a PeerRequest, if that request has one.
+	Peer          *PeerAnswer `protobuf:"bytes,90,opt,name=peer,proto3" json:"peer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4899,7 +5598,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4912,7 +5611,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Reply) GetId() uint64 {
@@ -5042,6 +5741,13 @@ func (x *Reply) GetLocation() *ActorLocation {
 	return nil
 }
 
+func (x *Reply) GetPeer() *PeerAnswer {
+	if x != nil {
+		return x.Peer
+	}
+	return nil
+}
+
 // ActorFound is an actor that GetActor found; the asking session has a hold on its handle.
 type ActorFound struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5057,7 +5763,7 @@ type ActorFound struct {
 
 func (x *ActorFound) Reset() {
 	*x = ActorFound{}
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5069,7 +5775,7 @@ func (x *ActorFound) String() string {
 func (*ActorFound) ProtoMessage() {}
 
 func (x *ActorFound) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5082,7 +5788,7 @@ func (x *ActorFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorFound.ProtoReflect.Descriptor instead.
 func (*ActorFound) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ActorFound) GetActorId() []byte {
@@ -5121,7 +5827,7 @@ type KeyValueEntry struct {
 
 func (x *KeyValueEntry) Reset() {
 	*x = KeyValueEntry{}
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5133,7 +5839,7 @@ func (x *KeyValueEntry) String() string {
 func (*KeyValueEntry) ProtoMessage() {}
 
 func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5146,7 +5852,7 @@ func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValueEntry.ProtoReflect.Descriptor instead.
 func (*KeyValueEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *KeyValueEntry) GetKey() string {
@@ -5189,7 +5895,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5201,7 +5907,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5214,7 +5920,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Segment) GetSegment() uint32 {
@@ -5269,7 +5975,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5281,7 +5987,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5294,7 +6000,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GrantRequest) GetId() uint64 {
@@ -5368,7 +6074,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5380,7 +6086,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5393,7 +6099,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Grant) GetId() uint64 {
@@ -5451,7 +6157,7 @@ type Freed struct {
 
 func (x *Freed) Reset() {
 	*x = Freed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5463,7 +6169,7 @@ func (x *Freed) String() string {
 func (*Freed) ProtoMessage() {}
 
 func (x *Freed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5476,7 +6182,7 @@ func (x *Freed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Freed.ProtoReflect.Descriptor instead.
 func (*Freed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Freed) GetBlocks() []*Block {
@@ -5505,7 +6211,7 @@ type Unpin struct {
 
 func (x *Unpin) Reset() {
 	*x = Unpin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5517,7 +6223,7 @@ func (x *Unpin) String() string {
 func (*Unpin) ProtoMessage() {}
 
 func (x *Unpin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5530,7 +6236,7 @@ func (x *Unpin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpin.ProtoReflect.Descriptor instead.
 func (*Unpin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Unpin) GetObjectIds() []byte {
@@ -5552,7 +6258,7 @@ type SegmentGone struct {
 
 func (x *SegmentGone) Reset() {
 	*x = SegmentGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5564,7 +6270,7 @@ func (x *SegmentGone) String() string {
 func (*SegmentGone) ProtoMessage() {}
 
 func (x *SegmentGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5577,7 +6283,7 @@ func (x *SegmentGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentGone.ProtoReflect.Descriptor instead.
 func (*SegmentGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SegmentGone) GetSegment() uint32 {
@@ -5599,7 +6305,7 @@ type Collect struct {
 
 func (x *Collect) Reset() {
 	*x = Collect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5611,7 +6317,7 @@ func (x *Collect) String() string {
 func (*Collect) ProtoMessage() {}
 
 func (x *Collect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5624,7 +6330,7 @@ func (x *Collect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collect.ProtoReflect.Descriptor instead.
 func (*Collect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Collect) GetHeldBytes() uint64 {
@@ -5691,7 +6397,7 @@ type Execute struct {
 
 func (x *Execute) Reset() {
 	*x = Execute{}
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +6409,7 @@ func (x *Execute) String() string {
 func (*Execute) ProtoMessage() {}
 
 func (x *Execute) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +6422,7 @@ func (x *Execute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execute.ProtoReflect.Descriptor instead.
 func (*Execute) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Execute) GetHandle() uint64 {
@@ -5895,7 +6601,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5907,7 +6613,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5920,7 +6626,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -5969,7 +6675,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5981,7 +6687,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5994,7 +6700,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -6071,7 +6777,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6083,7 +6789,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6096,7 +6802,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -6137,7 +6843,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6149,7 +6855,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6162,7 +6868,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -6207,7 +6913,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6219,7 +6925,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6232,7 +6938,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -6283,7 +6989,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6295,7 +7001,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6308,7 +7014,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -6338,7 +7044,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6350,7 +7056,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6363,7 +7069,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -6391,7 +7097,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[59]
+	mi := &file_mobula_v1_session_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6403,7 +7109,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[59]
+	mi := &file_mobula_v1_session_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6416,7 +7122,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -6439,7 +7145,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[60]
+	mi := &file_mobula_v1_session_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6451,7 +7157,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[60]
+	mi := &file_mobula_v1_session_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6464,7 +7170,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -6494,7 +7200,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[61]
+	mi := &file_mobula_v1_session_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6506,7 +7212,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[61]
+	mi := &file_mobula_v1_session_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6519,7 +7225,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -6552,7 +7258,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[62]
+	mi := &file_mobula_v1_session_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +7270,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[62]
+	mi := &file_mobula_v1_session_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +7283,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -6612,7 +7318,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[63]
+	mi := &file_mobula_v1_session_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6624,7 +7330,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[63]
+	mi := &file_mobula_v1_session_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6637,7 +7343,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Exit) GetReason() string {
@@ -6909,7 +7615,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"DRAIN_MOVE\x10\x02\x12\x0e\n" +
 	"\n" +
-	"DRAIN_DONE\x10\x03\"\x8e\t\n" +
+	"DRAIN_DONE\x10\x03\"\xbc\t\n" +
 	"\x05Query\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\tget_actor\x18\x02 \x01(\v2\x13.mobula.v1.GetActorH\x00R\bgetActor\x122\n" +
@@ -6936,10 +7642,58 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05adopt\x18< \x01(\fH\x00R\x05adopt\x12\x16\n" +
 	"\x05leave\x18= \x01(\bH\x00R\x05leave\x121\n" +
 	"\n" +
-	"copy_block\x182 \x01(\v2\x10.mobula.v1.BlockH\x00R\tcopyBlock\x12\x1d\n" +
+	"copy_block\x182 \x01(\v2\x10.mobula.v1.BlockH\x00R\tcopyBlock\x12,\n" +
+	"\x04peer\x18Z \x01(\v2\x16.mobula.v1.PeerRequestH\x00R\x04peer\x12\x1d\n" +
 	"\n" +
 	"block_data\x183 \x01(\fR\tblockDataB\x06\n" +
-	"\x04kind\"C\n" +
+	"\x04kind\"\xf1\x03\n" +
+	"\vPeerRequest\x12@\n" +
+	"\x0eannounce_retry\x18\x01 \x01(\v2\x17.mobula.v1.TaskAttemptsH\x00R\rannounceRetry\x12(\n" +
+	"\x0fkeep_actor_spec\x18\x02 \x01(\fH\x00R\rkeepActorSpec\x12.\n" +
+	"\x12release_actor_spec\x18\x03 \x01(\fH\x00R\x10releaseActorSpec\x12:\n" +
+	"\x18actor_for_reconstruction\x18\x04 \x01(\fH\x00R\x16actorForReconstruction\x122\n" +
+	"\ttake_over\x18\x05 \x01(\v2\x13.mobula.v1.TakeOverH\x00R\btakeOver\x12!\n" +
+	"\vmark_orphan\x18\x06 \x01(\fH\x00R\n" +
+	"markOrphan\x12\"\n" +
+	"\fgroup_in_use\x18\a \x01(\fH\x00R\n" +
+	"groupInUse\x12A\n" +
+	"\x0ereplace_orphan\x18\b \x01(\v2\x18.mobula.v1.ReplaceOrphanH\x00R\rreplaceOrphan\x12D\n" +
+	"\x0fsummarize_holds\x18\t \x01(\v2\x19.mobula.v1.SummarizeHoldsH\x00R\x0esummarizeHoldsB\x06\n" +
+	"\x04kind\"\xb7\x01\n" +
+	"\n" +
+	"PeerAnswer\x12\x19\n" +
+	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12!\n" +
+	"\fgroup_unused\x18\x02 \x01(\bR\vgroupUnused\x129\n" +
+	"\fname_outcome\x18\x03 \x01(\x0e2\x16.mobula.v1.NameOutcomeR\vnameOutcome\x120\n" +
+	"\asummary\x18\x04 \x01(\v2\x16.mobula.v1.HoldSummaryR\asummary\"l\n" +
+	"\bTakeOver\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12*\n" +
+	"\x04lost\x18\x02 \x03(\v2\x16.mobula.v1.PeerAddressR\x04lost\x12\x1d\n" +
+	"\n" +
+	"object_ids\x18\x03 \x01(\fR\tobjectIds\"A\n" +
+	"\rReplaceOrphan\x12\x19\n" +
+	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x15\n" +
+	"\x06job_id\x18\x02 \x01(\fR\x05jobId\"[\n" +
+	"\x0eSummarizeHolds\x12\x12\n" +
+	"\x04path\x18\x01 \x03(\fR\x04path\x12\x14\n" +
+	"\x05seeds\x18\x02 \x01(\fR\x05seeds\x12\x1f\n" +
+	"\vidle_actors\x18\x03 \x01(\bR\n" +
+	"idleActors\"\xb8\x01\n" +
+	"\vHoldSummary\x12.\n" +
+	"\bsuspects\x18\x01 \x03(\v2\x12.mobula.v1.SuspectR\bsuspects\x12=\n" +
+	"\aholders\x18\x02 \x03(\v2#.mobula.v1.HoldSummary.HoldersEntryR\aholders\x1a:\n" +
+	"\fHoldersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x01\n" +
+	"\aSuspect\x12\x1b\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\x12\x14\n" +
+	"\x05stamp\x18\x02 \x01(\x04R\x05stamp\x12\x14\n" +
+	"\x05keeps\x18\x03 \x03(\x04R\x05keeps\x12\x14\n" +
+	"\x05peers\x18\x04 \x03(\fR\x05peers\x12\x1c\n" +
+	"\tupstreams\x18\x05 \x03(\fR\tupstreams\x12\x1c\n" +
+	"\twitnesses\x18\x06 \x03(\fR\twitnesses\x12\x16\n" +
+	"\x06pinned\x18\a \x01(\bR\x06pinned\x12\x12\n" +
+	"\x04work\x18\b \x01(\x04R\x04work\"C\n" +
 	"\n" +
 	"RenewHolds\x12\x1d\n" +
 	"\n" +
@@ -7049,7 +7803,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0eResourcesQuery\"\r\n" +
 	"\vStartPermit\"*\n" +
 	"\vExplainTask\x12\x1b\n" +
-	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\xdb\a\n" +
+	"\tobject_id\x18\x01 \x01(\fR\bobjectId\"\x86\b\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\x05error\x18\x02 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\x12+\n" +
@@ -7072,7 +7826,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\rholds_renewed\x18R \x01(\bR\fholdsRenewed\x12\x1d\n" +
 	"\n" +
 	"block_data\x182 \x01(\fR\tblockData\x124\n" +
-	"\blocation\x18< \x01(\v2\x18.mobula.v1.ActorLocationR\blocation\x1a8\n" +
+	"\blocation\x18< \x01(\v2\x18.mobula.v1.ActorLocationR\blocation\x12)\n" +
+	"\x04peer\x18Z \x01(\v2\x15.mobula.v1.PeerAnswerR\x04peer\x1a8\n" +
 	"\n" +
 	"TotalEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -7265,7 +8020,11 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x14DRAINING_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eDRAINING_BEGUN\x10\x01\x12\x11\n" +
 	"\rDRAINING_LAST\x10\x02\x12\x12\n" +
-	"\x0eDRAINING_QUIET\x10\x03*z\n" +
+	"\x0eDRAINING_QUIET\x10\x03*^\n" +
+	"\vNameOutcome\x12\x1c\n" +
+	"\x18NAME_OUTCOME_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12NAME_OUTCOME_STAYS\x10\x01\x12\x19\n" +
+	"\x15NAME_OUTCOME_REPLACED\x10\x02*z\n" +
 	"\n" +
 	"CallReturn\x12\x1b\n" +
 	"\x17CALL_RETURN_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -7291,167 +8050,187 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_session_proto_rawDescData
 }
 
-var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 80)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
 	(Draining)(0),                 // 2: mobula.v1.Draining
-	(CallReturn)(0),               // 3: mobula.v1.CallReturn
-	(PlacementGroupStrategy)(0),   // 4: mobula.v1.PlacementGroupStrategy
-	(Location_Op)(0),              // 5: mobula.v1.Location.Op
-	(Notice_Kind)(0),              // 6: mobula.v1.Notice.Kind
-	(Notice_Drain)(0),             // 7: mobula.v1.Notice.Drain
-	(ActorLocation_State)(0),      // 8: mobula.v1.ActorLocation.State
-	(PlacementGroupInfo_State)(0), // 9: mobula.v1.PlacementGroupInfo.State
-	(KeyValue_Op)(0),              // 10: mobula.v1.KeyValue.Op
-	(*FunctionInfo)(nil),          // 11: mobula.v1.FunctionInfo
-	(*Hello)(nil),                 // 12: mobula.v1.Hello
-	(*Limits)(nil),                // 13: mobula.v1.Limits
-	(*Welcome)(nil),               // 14: mobula.v1.Welcome
-	(*Refused)(nil),               // 15: mobula.v1.Refused
-	(*Goodbye)(nil),               // 16: mobula.v1.Goodbye
-	(*CallSite)(nil),              // 17: mobula.v1.CallSite
-	(*Submit)(nil),                // 18: mobula.v1.Submit
-	(*TaskAttempts)(nil),          // 19: mobula.v1.TaskAttempts
-	(*Put)(nil),                   // 20: mobula.v1.Put
-	(*Hold)(nil),                  // 21: mobula.v1.Hold
-	(*Release)(nil),               // 22: mobula.v1.Release
-	(*Get)(nil),                   // 23: mobula.v1.Get
-	(*Cancel)(nil),                // 24: mobula.v1.Cancel
-	(*KillActor)(nil),             // 25: mobula.v1.KillActor
-	(*Credit)(nil),                // 26: mobula.v1.Credit
-	(*Vacancy)(nil),               // 27: mobula.v1.Vacancy
-	(*Location)(nil),              // 28: mobula.v1.Location
-	(*Result)(nil),                // 29: mobula.v1.Result
-	(*Notice)(nil),                // 30: mobula.v1.Notice
-	(*Query)(nil),                 // 31: mobula.v1.Query
-	(*RenewHolds)(nil),            // 32: mobula.v1.RenewHolds
-	(*ObjectsAt)(nil),             // 33: mobula.v1.ObjectsAt
-	(*Reborrow)(nil),              // 34: mobula.v1.Reborrow
-	(*ActorLocation)(nil),         // 35: mobula.v1.ActorLocation
-	(*PeerAddress)(nil),           // 36: mobula.v1.PeerAddress
-	(*ServedModule)(nil),          // 37: mobula.v1.ServedModule
-	(*OfferCode)(nil),             // 38: mobula.v1.OfferCode
-	(*StateCall)(nil),             // 39: mobula.v1.StateCall
-	(*CreatePlacementGroup)(nil),  // 40: mobula.v1.CreatePlacementGroup
-	(*Bundle)(nil),                // 41: mobula.v1.Bundle
-	(*RemovePlacementGroup)(nil),  // 42: mobula.v1.RemovePlacementGroup
-	(*ListPlacementGroups)(nil),   // 43: mobula.v1.ListPlacementGroups
-	(*PlacementGroupInfo)(nil),    // 44: mobula.v1.PlacementGroupInfo
-	(*ListNamedActors)(nil),       // 45: mobula.v1.ListNamedActors
-	(*NamedActor)(nil),            // 46: mobula.v1.NamedActor
-	(*GetActor)(nil),              // 47: mobula.v1.GetActor
-	(*KeyValue)(nil),              // 48: mobula.v1.KeyValue
-	(*ResourcesQuery)(nil),        // 49: mobula.v1.ResourcesQuery
-	(*StartPermit)(nil),           // 50: mobula.v1.StartPermit
-	(*ExplainTask)(nil),           // 51: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 52: mobula.v1.Reply
-	(*ActorFound)(nil),            // 53: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 54: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 55: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 56: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 57: mobula.v1.Grant
-	(*Freed)(nil),                 // 58: mobula.v1.Freed
-	(*Unpin)(nil),                 // 59: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 60: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 61: mobula.v1.Collect
-	(*Execute)(nil),               // 62: mobula.v1.Execute
-	(*Checkpoint)(nil),            // 63: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 64: mobula.v1.Done
-	(*Yield)(nil),                 // 65: mobula.v1.Yield
-	(*Consumed)(nil),              // 66: mobula.v1.Consumed
-	(*Blocked)(nil),               // 67: mobula.v1.Blocked
-	(*Awaited)(nil),               // 68: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 69: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 70: mobula.v1.Revoke
-	(*Revoked)(nil),               // 71: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 72: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 73: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 74: mobula.v1.Exit
-	nil,                           // 75: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 76: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 77: mobula.v1.Bundle.LabelSelectorEntry
-	nil,                           // 78: mobula.v1.Bundle.NodeResourcesEntry
-	nil,                           // 79: mobula.v1.Reply.TotalEntry
-	nil,                           // 80: mobula.v1.Reply.AvailableEntry
-	nil,                           // 81: mobula.v1.Reply.NodeLabelsEntry
-	nil,                           // 82: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 83: mobula.v1.Language
-	(*ErrorValue)(nil),            // 84: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 85: mobula.v1.RefArg
-	(*Block)(nil),                 // 86: mobula.v1.Block
-	(*Template)(nil),              // 87: mobula.v1.Template
-	(*ResolvedArg)(nil),           // 88: mobula.v1.ResolvedArg
+	(NameOutcome)(0),              // 3: mobula.v1.NameOutcome
+	(CallReturn)(0),               // 4: mobula.v1.CallReturn
+	(PlacementGroupStrategy)(0),   // 5: mobula.v1.PlacementGroupStrategy
+	(Location_Op)(0),              // 6: mobula.v1.Location.Op
+	(Notice_Kind)(0),              // 7: mobula.v1.Notice.Kind
+	(Notice_Drain)(0),             // 8: mobula.v1.Notice.Drain
+	(ActorLocation_State)(0),      // 9: mobula.v1.ActorLocation.State
+	(PlacementGroupInfo_State)(0), // 10: mobula.v1.PlacementGroupInfo.State
+	(KeyValue_Op)(0),              // 11: mobula.v1.KeyValue.Op
+	(*FunctionInfo)(nil),          // 12: mobula.v1.FunctionInfo
+	(*Hello)(nil),                 // 13: mobula.v1.Hello
+	(*Limits)(nil),                // 14: mobula.v1.Limits
+	(*Welcome)(nil),               // 15: mobula.v1.Welcome
+	(*Refused)(nil),               // 16: mobula.v1.Refused
+	(*Goodbye)(nil),               // 17: mobula.v1.Goodbye
+	(*CallSite)(nil),              // 18: mobula.v1.CallSite
+	(*Submit)(nil),                // 19: mobula.v1.Submit
+	(*TaskAttempts)(nil),          // 20: mobula.v1.TaskAttempts
+	(*Put)(nil),                   // 21: mobula.v1.Put
+	(*Hold)(nil),                  // 22: mobula.v1.Hold
+	(*Release)(nil),               // 23: mobula.v1.Release
+	(*Get)(nil),                   // 24: mobula.v1.Get
+	(*Cancel)(nil),                // 25: mobula.v1.Cancel
+	(*KillActor)(nil),             // 26: mobula.v1.KillActor
+	(*Credit)(nil),                // 27: mobula.v1.Credit
+	(*Vacancy)(nil),               // 28: mobula.v1.Vacancy
+	(*Location)(nil),              // 29: mobula.v1.Location
+	(*Result)(nil),                // 30: mobula.v1.Result
+	(*Notice)(nil),                // 31: mobula.v1.Notice
+	(*Query)(nil),                 // 32: mobula.v1.Query
+	(*PeerRequest)(nil),           // 33: mobula.v1.PeerRequest
+	(*PeerAnswer)(nil),            // 34: mobula.v1.PeerAnswer
+	(*TakeOver)(nil),              // 35: mobula.v1.TakeOver
+	(*ReplaceOrphan)(nil),         // 36: mobula.v1.ReplaceOrphan
+	(*SummarizeHolds)(nil),        // 37: mobula.v1.SummarizeHolds
+	(*HoldSummary)(nil),           // 38: mobula.v1.HoldSummary
+	(*Suspect)(nil),               // 39: mobula.v1.Suspect
+	(*RenewHolds)(nil),            // 40: mobula.v1.RenewHolds
+	(*ObjectsAt)(nil),             // 41: mobula.v1.ObjectsAt
+	(*Reborrow)(nil),              // 42: mobula.v1.Reborrow
+	(*ActorLocation)(nil),         // 43: mobula.v1.ActorLocation
+	(*PeerAddress)(nil),           // 44: mobula.v1.PeerAddress
+	(*ServedModule)(nil),          // 45: mobula.v1.ServedModule
+	(*OfferCode)(nil),             // 46: mobula.v1.OfferCode
+	(*StateCall)(nil),             // 47: mobula.v1.StateCall
+	(*CreatePlacementGroup)(nil),  // 48: mobula.v1.CreatePlacementGroup
+	(*Bundle)(nil),                // 49: mobula.v1.Bundle
+	(*RemovePlacementGroup)(nil),  // 50: mobula.v1.RemovePlacementGroup
+	(*ListPlacementGroups)(nil),   // 51: mobula.v1.ListPlacementGroups
+	(*PlacementGroupInfo)(nil),    // 52: mobula.v1.PlacementGroupInfo
+	(*ListNamedActors)(nil),       // 53: mobula.v1.ListNamedActors
+	(*NamedActor)(nil),            // 54: mobula.v1.NamedActor
+	(*GetActor)(nil),              // 55: mobula.v1.GetActor
+	(*KeyValue)(nil),              // 56: mobula.v1.KeyValue
+	(*ResourcesQuery)(nil),        // 57: mobula.v1.ResourcesQuery
+	(*StartPermit)(nil),           // 58: mobula.v1.StartPermit
+	(*ExplainTask)(nil),           // 59: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 60: mobula.v1.Reply
+	(*ActorFound)(nil),            // 61: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 62: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 63: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 64: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 65: mobula.v1.Grant
+	(*Freed)(nil),                 // 66: mobula.v1.Freed
+	(*Unpin)(nil),                 // 67: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 68: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 69: mobula.v1.Collect
+	(*Execute)(nil),               // 70: mobula.v1.Execute
+	(*Checkpoint)(nil),            // 71: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 72: mobula.v1.Done
+	(*Yield)(nil),                 // 73: mobula.v1.Yield
+	(*Consumed)(nil),              // 74: mobula.v1.Consumed
+	(*Blocked)(nil),               // 75: mobula.v1.Blocked
+	(*Awaited)(nil),               // 76: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 77: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 78: mobula.v1.Revoke
+	(*Revoked)(nil),               // 79: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 80: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 81: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 82: mobula.v1.Exit
+	nil,                           // 83: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 84: mobula.v1.HoldSummary.HoldersEntry
+	nil,                           // 85: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 86: mobula.v1.Bundle.LabelSelectorEntry
+	nil,                           // 87: mobula.v1.Bundle.NodeResourcesEntry
+	nil,                           // 88: mobula.v1.Reply.TotalEntry
+	nil,                           // 89: mobula.v1.Reply.AvailableEntry
+	nil,                           // 90: mobula.v1.Reply.NodeLabelsEntry
+	nil,                           // 91: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 92: mobula.v1.Language
+	(*ErrorValue)(nil),            // 93: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 94: mobula.v1.RefArg
+	(*Block)(nil),                 // 95: mobula.v1.Block
+	(*Template)(nil),              // 96: mobula.v1.Template
+	(*ResolvedArg)(nil),           // 97: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,  // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	83, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
-	11, // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	75, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
-	13, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	84, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	84, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	85, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
-	19, // 8: mobula.v1.Submit.attempts:type_name -> mobula.v1.TaskAttempts
+	92, // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	12, // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
+	83, // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	14, // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
+	93, // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	93, // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	94, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	20, // 8: mobula.v1.Submit.attempts:type_name -> mobula.v1.TaskAttempts
 	2,  // 9: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	84, // 10: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
-	5,  // 11: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
-	3,  // 12: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
-	6,  // 13: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
-	7,  // 14: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
-	33, // 15: mobula.v1.Notice.owner:type_name -> mobula.v1.ObjectsAt
-	47, // 16: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	48, // 17: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	49, // 18: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	51, // 19: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	39, // 20: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	40, // 21: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	42, // 22: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	43, // 23: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	45, // 24: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	37, // 25: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	50, // 26: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
-	38, // 27: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	34, // 28: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	32, // 29: mobula.v1.Query.renew_holds:type_name -> mobula.v1.RenewHolds
-	86, // 30: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
-	36, // 31: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
-	8,  // 32: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
-	36, // 33: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
-	41, // 34: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	4,  // 35: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	76, // 36: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	77, // 37: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	78, // 38: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	4,  // 39: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	9,  // 40: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	41, // 41: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	10, // 42: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	84, // 43: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	53, // 44: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	54, // 45: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	79, // 46: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	80, // 47: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	44, // 48: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	46, // 49: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	81, // 50: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	33, // 51: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
-	35, // 52: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
-	87, // 53: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	84, // 54: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	86, // 55: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	88, // 56: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	82, // 57: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	88, // 58: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	68, // 59: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	68, // 60: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	84, // 61: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	93, // 10: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	6,  // 11: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
+	4,  // 12: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
+	7,  // 13: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
+	8,  // 14: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
+	41, // 15: mobula.v1.Notice.owner:type_name -> mobula.v1.ObjectsAt
+	55, // 16: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	56, // 17: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	57, // 18: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	59, // 19: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	47, // 20: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	48, // 21: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	50, // 22: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	51, // 23: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	53, // 24: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	45, // 25: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	58, // 26: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
+	46, // 27: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	42, // 28: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	40, // 29: mobula.v1.Query.renew_holds:type_name -> mobula.v1.RenewHolds
+	95, // 30: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	33, // 31: mobula.v1.Query.peer:type_name -> mobula.v1.PeerRequest
+	20, // 32: mobula.v1.PeerRequest.announce_retry:type_name -> mobula.v1.TaskAttempts
+	35, // 33: mobula.v1.PeerRequest.take_over:type_name -> mobula.v1.TakeOver
+	36, // 34: mobula.v1.PeerRequest.replace_orphan:type_name -> mobula.v1.ReplaceOrphan
+	37, // 35: mobula.v1.PeerRequest.summarize_holds:type_name -> mobula.v1.SummarizeHolds
+	3,  // 36: mobula.v1.PeerAnswer.name_outcome:type_name -> mobula.v1.NameOutcome
+	38, // 37: mobula.v1.PeerAnswer.summary:type_name -> mobula.v1.HoldSummary
+	44, // 38: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
+	39, // 39: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
+	84, // 40: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
+	44, // 41: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
+	9,  // 42: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
+	44, // 43: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
+	49, // 44: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	5,  // 45: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	85, // 46: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	86, // 47: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	87, // 48: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	5,  // 49: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	10, // 50: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	49, // 51: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	11, // 52: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	93, // 53: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	61, // 54: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	62, // 55: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	88, // 56: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	89, // 57: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	52, // 58: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	54, // 59: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	90, // 60: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	41, // 61: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
+	43, // 62: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
+	34, // 63: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
+	96, // 64: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	93, // 65: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	95, // 66: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	97, // 67: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	91, // 68: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	97, // 69: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	76, // 70: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	76, // 71: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	93, // 72: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	73, // [73:73] is the sub-list for method output_type
+	73, // [73:73] is the sub-list for method input_type
+	73, // [73:73] is the sub-list for extension type_name
+	73, // [73:73] is the sub-list for extension extendee
+	0,  // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -7482,14 +8261,26 @@ func file_mobula_v1_session_proto_init() {
 		(*Query_Adopt)(nil),
 		(*Query_Leave)(nil),
 		(*Query_CopyBlock)(nil),
+		(*Query_Peer)(nil),
+	}
+	file_mobula_v1_session_proto_msgTypes[21].OneofWrappers = []any{
+		(*PeerRequest_AnnounceRetry)(nil),
+		(*PeerRequest_KeepActorSpec)(nil),
+		(*PeerRequest_ReleaseActorSpec)(nil),
+		(*PeerRequest_ActorForReconstruction)(nil),
+		(*PeerRequest_TakeOver)(nil),
+		(*PeerRequest_MarkOrphan)(nil),
+		(*PeerRequest_GroupInUse)(nil),
+		(*PeerRequest_ReplaceOrphan)(nil),
+		(*PeerRequest_SummarizeHolds)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
-			NumEnums:      11,
-			NumMessages:   72,
+			NumEnums:      12,
+			NumMessages:   80,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

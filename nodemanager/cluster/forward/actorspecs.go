@@ -15,18 +15,6 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 )
 
-// The StateCalls between a caller's node and an actor's creator. Each request is the actor's id.
-const (
-	// keepSpecMethod asks the creator to keep the actor's spec. The answer is the id again, or empty if the creator has
-	// no spec.
-	keepSpecMethod = "KeepActorSpec1"
-	// releaseSpecMethod reverses one such request. It has no answer.
-	releaseSpecMethod = "ReleaseActorSpec1"
-	// calleeMethod asks for an actor at which to repeat calls. The answer is its id, and comes with a hold on its
-	// handle. It may be empty.
-	calleeMethod = "ActorForReconstruction1"
-)
-
 // SpecKeeper lets a node repeat the calls that it has made on a route, after the route's handle has been freed. Only
 // the actor's creator has the constructor's spec, so the caller's node asks the creator to keep it (ADR 52). The
 // reconstructor uses what is kept.
@@ -38,9 +26,8 @@ const (
 //   - A closed link keeps no spec.
 type SpecKeeper struct {
 	*kernel.Shared
-	queries *kernel.QueryServer
-	actors  *execution.ActorTable
-	peers   *peers.Links
+	actors *execution.ActorTable
+	peers  *peers.Links
 
 	asked map[*kernel.Actor]*keptSpec // by the record of a route
 	kept  map[specKey][]*kernel.Actor // this node's actors, once for each request of a peer
@@ -104,8 +91,9 @@ func (sk *SpecKeeper) askCreator(j *kernel.Job, aid id.Actor) *kernel.Link {
 	}
 	// A request that was sent must get its answer, or nobody would release the spec. The link closes if the creator is
 	// lost.
-	if reply, err := sk.peers.Ask(sk.Ctx, l, peers.StateQuery(keepSpecMethod, aid[:])); err != nil ||
-		len(reply.GetState()) == 0 {
+	keep := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_KeepActorSpec{KeepActorSpec: aid[:]}}
+	if reply, err := sk.peers.Ask(sk.Ctx, l, kernel.PeerQuery(keep)); err != nil ||
+		len(reply.GetPeer().GetActorId()) == 0 {
 		return nil
 	}
 	return l
@@ -131,7 +119,8 @@ func (sk *SpecKeeper) giveBack(aid id.Actor, k *keptSpec) {
 	if k.own != nil {
 		sk.unpin(k.own)
 	} else if k.link != nil {
-		sk.Loop.Send(k.link.Session, mobulav1.FrameKind_FRAME_KIND_QUERY, peers.StateQuery(releaseSpecMethod, aid[:]))
+		release := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_ReleaseActorSpec{ReleaseActorSpec: aid[:]}}
+		sk.Loop.Send(k.link.Session, mobulav1.FrameKind_FRAME_KIND_QUERY, kernel.PeerQuery(release))
 	}
 }
 
@@ -160,27 +149,25 @@ func (sk *SpecKeeper) keptFor(l *kernel.Link, request []byte) *kernel.Actor {
 	return nil
 }
 
-// OnQuery reports whether a peer's query keeps or releases a spec. If so, the caller must not send r.
-func (sk *SpecKeeper) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-	call := q.GetState()
-	aid, err := id.FromBytes[id.Actor](call.GetRequest())
-	switch key := (specKey{s.Link, aid}); {
-	case err != nil:
-		return false
-	case call.GetMethod() == keepSpecMethod:
-		if a := sk.pin(aid); a != nil {
-			sk.kept[key], r.State = append(sk.kept[key], a), aid[:]
-		}
-		sk.queries.Reply(s, r)
-	case call.GetMethod() != releaseSpecMethod:
-		return false
-	case len(sk.kept[key]) > 0:
-		sk.unpin(sk.kept[key][0])
-		if sk.kept[key] = sk.kept[key][1:]; len(sk.kept[key]) == 0 {
-			delete(sk.kept, key)
-		}
+// OnKeep keeps the spec of an actor for the peer of a link, and reports whether this node has that spec.
+func (sk *SpecKeeper) OnKeep(l *kernel.Link, aid id.Actor) bool {
+	a, key := sk.pin(aid), specKey{l, aid}
+	if a != nil {
+		sk.kept[key] = append(sk.kept[key], a)
 	}
-	return true
+	return a != nil
+}
+
+// OnRelease reverses one call of OnKeep.
+func (sk *SpecKeeper) OnRelease(l *kernel.Link, aid id.Actor) {
+	key := specKey{l, aid}
+	if len(sk.kept[key]) == 0 {
+		return
+	}
+	sk.unpin(sk.kept[key][0])
+	if sk.kept[key] = sk.kept[key][1:]; len(sk.kept[key]) == 0 {
+		delete(sk.kept, key)
+	}
 }
 
 // LinkEnded releases the specs that this node has kept for the peer of a closed link.

@@ -46,7 +46,7 @@ func New(
 		Shared: k.Shared, actors: x.Actors, peers: p.Links, remote: r.Table, latest: make(map[id.Actor]located),
 	}
 	c.Specs = &SpecKeeper{
-		Shared: k.Shared, queries: k.Queries, actors: x.Actors, peers: p.Links,
+		Shared: k.Shared, actors: x.Actors, peers: p.Links,
 		asked: make(map[*kernel.Actor]*keptSpec), kept: make(map[specKey][]*kernel.Actor),
 	}
 	c.Router = &CallRouter{
@@ -55,7 +55,7 @@ func New(
 		byHandle: make(map[*ownership.Object][]*route),
 	}
 	c.Reconstruction = &Reconstructor{
-		Shared: k.Shared, queries: k.Queries, objects: o.Table, templates: x.Templates, tasks: x.Tasks,
+		Shared: k.Shared, objects: o.Table, templates: x.Templates, tasks: x.Tasks,
 		actors: x.Actors, peers: p.Links, remote: r.Table, lineage: r.Lineage, router: c.Router, specs: c.Specs,
 		copies: r.Copies,
 	}
@@ -74,6 +74,6 @@ func New(
 		groups: x.Groups, planner: c.GroupPlanner, orphans: x.OrphanedGroups,
 		records: make(map[[16]byte]*mobulav1.GroupRecord), nodeLabels: make(map[id.Node]map[string]string),
 	}
-	c.Retries = &TaskRetries{Shared: k.Shared, queries: k.Queries, tasks: x.Tasks, peers: p.Links, lineage: r.Lineage}
+	c.Retries = &TaskRetries{Shared: k.Shared, tasks: x.Tasks, peers: p.Links, lineage: r.Lineage}
 	return c
 }

@@ -31,7 +31,6 @@ import (
 //   - An awaited item is pending, and the latest run of its stream has not finished.
 type Reconstructor struct {
 	*kernel.Shared
-	queries   *kernel.QueryServer
 	objects   *objects.Table
 	templates *execution.TemplateTable
 	tasks     *execution.TaskTable

@@ -3,7 +3,6 @@ package forward
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/errorreason"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -21,9 +20,11 @@ func (rs *Reconstructor) repeatAtCreator(l *kernel.Link, a *kernel.Actor, runs [
 	aid := a.ID
 	rs.Loop.GoBackground(func() {
 		// Without an answer, the link has closed.
-		reply, _ := rs.peers.Ask(rs.Ctx, l, peers.StateQuery(calleeMethod, aid[:]))
+		reply, _ := rs.peers.Ask(rs.Ctx, l, kernel.PeerQuery(&mobulav1.PeerRequest{
+			Kind: &mobulav1.PeerRequest_ActorForReconstruction{ActorForReconstruction: aid[:]},
+		}))
 		rs.Loop.Locked(func() {
-			callee := rs.borrowCallee(l, a, reply.GetState())
+			callee := rs.borrowCallee(l, a, reply.GetPeer().GetActorId())
 			var waiting []*kernel.Task
 			for _, t := range runs {
 				switch {
@@ -64,22 +65,19 @@ func (rs *Reconstructor) borrowCallee(l *kernel.Link, a *kernel.Actor, answer []
 	return rs.router.Callee(a.Job, aid, handle, a.Template.Name)
 }
 
-// OnQuery reports whether a peer's query asks for an actor at which to repeat calls. If so, the caller must not send r.
-func (rs *Reconstructor) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-	if q.GetState().GetMethod() != calleeMethod {
-		return false
-	}
-	a := rs.specs.keptFor(s.Link, q.GetState().GetRequest())
+// LendCallee returns the id of an actor at which a peer can repeat the calls of the actor with the given id, or nil.
+// The peer gets a hold on its handle.
+func (rs *Reconstructor) LendCallee(s *kernel.Session, actorID []byte) []byte {
+	a := rs.specs.keptFor(s.Link, actorID)
 	if a != nil && !a.Callable() {
 		internal := rs.Loop.InternalSession(a.Job)
 		defer rs.Dir.SessionGone(internal.ID)
 		a = rs.createReplacement(internal, a)
 	}
-	if a != nil {
-		rs.Dir.Hold(a.Handle, s.ID)
-		kernel.MarkShared(a.Job, s.Job, []*ownership.Object{a.Handle})
-		r.State = a.ID[:]
+	if a == nil {
+		return nil
 	}
-	rs.queries.Reply(s, r)
-	return true
+	rs.Dir.Hold(a.Handle, s.ID)
+	kernel.MarkShared(a.Job, s.Job, []*ownership.Object{a.Handle})
+	return a.ID[:]
 }

@@ -10,10 +10,6 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
-// retryMethod is the StateCall that announces a retry. Its request is a TaskAttempts. The answer has an error if the
-// retry must not start.
-const retryMethod = "AnnounceRetry1"
-
 // TaskRetries tells the owner of a forwarded function task of each retry before that retry starts. The owner then knows
 // how many retries are left if this node is lost. If the task has a lineage record, the retry also waits until that
 // record counts it.
@@ -21,7 +17,6 @@ const retryMethod = "AnnounceRetry1"
 // An announcement has no time limit of its own: it ends with its answer, or when its link closes.
 type TaskRetries struct {
 	*kernel.Shared
-	queries *kernel.QueryServer
 	tasks   *execution.TaskTable
 	peers   *peers.Links
 	lineage *remoteobjects.Lineage
@@ -66,7 +61,8 @@ func (tr *TaskRetries) askOwner(t *kernel.Task, then func(refusal *mobulav1.Erro
 	}
 	m.Sequence = spec.GetSequence()
 	tr.Loop.GoBackground(func() {
-		reply, err := tr.peers.Ask(tr.Ctx, l, peers.StateQuery(retryMethod, kernel.MustEncode(m)))
+		announcement := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_AnnounceRetry{AnnounceRetry: m}}
+		reply, err := tr.peers.Ask(tr.Ctx, l, kernel.PeerQuery(announcement))
 		tr.Loop.Locked(func() {
 			if err == nil || l.SaidGoodbye || tr.peers.IsDead(l) {
 				then(reply.GetError())
@@ -77,29 +73,17 @@ func (tr *TaskRetries) askOwner(t *kernel.Task, then func(refusal *mobulav1.Erro
 	})
 }
 
-// OnQuery reports whether a peer's query announces a retry. If so, the caller must not send r.
-func (tr *TaskRetries) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-	if q.GetState().GetMethod() != retryMethod {
-		return false
-	}
-	answer := func(refusal *mobulav1.ErrorValue) {
-		r.Error = refusal
-		tr.queries.Reply(s, r)
-	}
-	m := new(mobulav1.TaskAttempts)
-	if err := m.UnmarshalVT(q.GetState().GetRequest()); err != nil {
-		answer(kernel.BadRequest("the announcement of a retry is malformed: " + err.Error()))
-		return true
-	}
-	e := forwardingOf(s.Link).forwarded[m.GetSequence()]
+// OnAnnounced counts a retry that the peer of a link has announced. It calls answer once, now or in a later event, with
+// an error if the task must not run again.
+func (tr *TaskRetries) OnAnnounced(l *kernel.Link, m *mobulav1.TaskAttempts, answer func(*mobulav1.ErrorValue)) {
+	e := forwardingOf(l).forwarded[m.GetSequence()]
 	if e == nil || e.task == nil || e.task.Target() != nil {
 		answer(notRetried("its owner no longer waits for it"))
-		return true
+		return
 	}
 	tr.Lifecycle.Routing().RetryAnnounced(&e.task.Task, m)
 	tr.lineage.OnRetry(e.task)
 	tr.count(e.task, answer)
-	return true
 }
 
 // notRetried returns the error of a forwarded task whose retry is refused.

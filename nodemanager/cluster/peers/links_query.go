@@ -84,19 +84,14 @@ func (pl *Links) OnReply(s *kernel.Session, m *mobulav1.Reply) error {
 // CallTimeout is how long a search waits for a node. A node that does not answer keeps all that it may use.
 const CallTimeout = 5 * time.Second // limits.md: orphanAnswer
 
-// Call sends a StateCall over a link, and waits for the response for at most CallTimeout. The caller must not
-// hold the lock.
-func Call(ctx context.Context, links *Links, l *kernel.Link, method string, request []byte) ([]byte, error) {
+// Call sends a request over a link, and waits for the answer for at most CallTimeout. An error in the reply is returned
+// as an error. The caller must not hold the lock.
+func (pl *Links) Call(ctx context.Context, l *kernel.Link, m *mobulav1.PeerRequest) (*mobulav1.PeerAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	reply, err := links.Ask(ctx, l, StateQuery(method, request))
+	reply, err := pl.Ask(ctx, l, kernel.PeerQuery(m))
 	if e := reply.GetError(); e != nil {
 		return nil, errors.New(e.GetMessage())
 	}
-	return reply.GetState(), err
-}
-
-// StateQuery returns a query that calls a method of a peer.
-func StateQuery(method string, request []byte) *mobulav1.Query {
-	return &mobulav1.Query{Kind: &mobulav1.Query_State{State: &mobulav1.StateCall{Method: method, Request: request}}}
+	return reply.GetPeer(), err
 }

@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 
@@ -19,18 +18,40 @@ import (
 // such a node to become a holder too. That node then claims and replays the records as any holder does, and the first
 // holder finds it through those claims.
 
-// takeOverMethod is the StateCall with which a holder asks for that. Its request is a takeOverRequest as JSON. The
-// answer follows the claims.
-const takeOverMethod = "TakeOver1"
-
-// takeOverBatch is how many objects one request names. Each takes about 80 bytes of a frame of 1 MiB.
+// takeOverBatch is how many objects one request names. Each takes 20 bytes of a frame, and a claim that the receiver
+// must commit before it answers.
 const takeOverBatch = 5000
 
 // takeOverRequest names objects whose tasks or actors belong to one job, and whose owner has died.
 type takeOverRequest struct {
-	Job     id.Job        `json:"job"`
-	Lost    []peerref.Ref `json:"lost"` // the owners that are gone, the latest last
-	Objects []id.Object   `json:"objects"`
+	Job     id.Job
+	Lost    []peerref.Ref // the owners that are gone, the latest last
+	Objects []id.Object
+}
+
+func (r takeOverRequest) encode() *mobulav1.PeerRequest {
+	m := &mobulav1.TakeOver{JobId: r.Job[:]}
+	for _, owner := range r.Lost {
+		m.Lost = append(m.Lost, owner.Encode())
+	}
+	for _, oid := range r.Objects {
+		m.ObjectIds = append(m.ObjectIds, oid[:]...)
+	}
+	return &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_TakeOver{TakeOver: m}}
+}
+
+// decodeTakeOver reverses takeOverRequest.encode. It returns false if the message is malformed.
+func decodeTakeOver(m *mobulav1.TakeOver) (r takeOverRequest, ok bool) {
+	job, badJob := id.FromBytes[id.Job](m.GetJobId())
+	objects, badObjects := id.Objects(m.GetObjectIds())
+	if badJob != nil || badObjects != nil {
+		return r, false
+	}
+	r.Job, r.Objects = job, slices.Collect(objects)
+	for _, owner := range m.GetLost() {
+		r.Lost = append(r.Lost, peerref.Decode(owner))
+	}
+	return r, len(r.Lost) > 0
 }
 
 // runsHere reports whether this node can run the tasks of a job, which may be nil.
@@ -63,11 +84,8 @@ func (ts *takeOverSender) send(ctx context.Context, r takeOverRequest) error {
 		return err
 	}
 	for objects := range slices.Chunk(r.Objects, takeOverBatch) {
-		encoded, err := json.Marshal(takeOverRequest{Job: r.Job, Lost: r.Lost, Objects: objects})
-		if err == nil {
-			_, err = peers.Call(ctx, ts.peers, l, takeOverMethod, encoded)
-		}
-		if err != nil {
+		batch := takeOverRequest{Job: r.Job, Lost: r.Lost, Objects: objects}
+		if _, err := ts.peers.Call(ctx, l, batch.encode()); err != nil {
 			return err
 		}
 	}
@@ -112,19 +130,15 @@ type TakeOverServer struct {
 	renewer        *HoldRenewer
 }
 
-// OnQuery reports whether a peer's query is a takeOverRequest. If so, the caller must not send r.
-func (tv *TakeOverServer) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) bool {
-	if q.GetState().GetMethod() != takeOverMethod {
-		return false
-	}
-	var request takeOverRequest
-	err := json.Unmarshal(q.GetState().GetRequest(), &request)
+// OnRequest takes over the objects that a peer's query names. It sends r, once this node has made its claims.
+func (tv *TakeOverServer) OnRequest(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) {
+	request, ok := decodeTakeOver(q.GetPeer().GetTakeOver())
 	j := tv.jobs.Get(request.Job)
-	if err != nil || len(request.Lost) == 0 || !runsHere(j) {
+	if !ok || !runsHere(j) {
 		r.Error = kernel.BadRequest("the request to take objects over is malformed, " +
 			"or this node does not have their job")
 		tv.queries.Reply(s, r)
-		return true
+		return
 	}
 	objects := tv.hold(j, request)
 	tv.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
@@ -137,7 +151,6 @@ func (tv *TakeOverServer) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobul
 			return err
 		})
 	})
-	return true
 }
 
 // hold holds the objects of a request for a while, and begins to take over those for which this node has no source.

@@ -68,6 +68,12 @@ class Draining(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DRAINING_LAST: _ClassVar[Draining]
     DRAINING_QUIET: _ClassVar[Draining]
 
+class NameOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    NAME_OUTCOME_UNSPECIFIED: _ClassVar[NameOutcome]
+    NAME_OUTCOME_STAYS: _ClassVar[NameOutcome]
+    NAME_OUTCOME_REPLACED: _ClassVar[NameOutcome]
+
 class CallReturn(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     CALL_RETURN_UNSPECIFIED: _ClassVar[CallReturn]
@@ -132,6 +138,9 @@ DRAINING_UNSPECIFIED: Draining
 DRAINING_BEGUN: Draining
 DRAINING_LAST: Draining
 DRAINING_QUIET: Draining
+NAME_OUTCOME_UNSPECIFIED: NameOutcome
+NAME_OUTCOME_STAYS: NameOutcome
+NAME_OUTCOME_REPLACED: NameOutcome
 CALL_RETURN_UNSPECIFIED: CallReturn
 CALL_RETURN_REFUSED: CallReturn
 CALL_RETURN_INTERRUPTED: CallReturn
@@ -618,7 +627,7 @@ class Notice(_message.Message):
     def __init__(self, kind: _Optional[_Union[Notice.Kind, str]] = ..., pid: _Optional[int] = ..., source: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., drain: _Optional[_Union[Notice.Drain, str]] = ..., alias: _Optional[bytes] = ..., driver_exited: bool = ..., owner: _Optional[_Union[ObjectsAt, _Mapping]] = ...) -> None: ...
 
 class Query(_message.Message):
-    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "renew_holds", "link_closed", "reattach_actor", "locate_actor", "adopt", "leave", "copy_block", "block_data")
+    __slots__ = ("id", "get_actor", "key_value", "resources", "explain", "state", "create_placement_group", "remove_placement_group", "list_placement_groups", "list_named_actors", "served_module", "start_permit", "offer_code", "reborrow", "renew_holds", "link_closed", "reattach_actor", "locate_actor", "adopt", "leave", "copy_block", "peer", "block_data")
     ID_FIELD_NUMBER: _ClassVar[int]
     GET_ACTOR_FIELD_NUMBER: _ClassVar[int]
     KEY_VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -640,6 +649,7 @@ class Query(_message.Message):
     ADOPT_FIELD_NUMBER: _ClassVar[int]
     LEAVE_FIELD_NUMBER: _ClassVar[int]
     COPY_BLOCK_FIELD_NUMBER: _ClassVar[int]
+    PEER_FIELD_NUMBER: _ClassVar[int]
     BLOCK_DATA_FIELD_NUMBER: _ClassVar[int]
     id: int
     get_actor: GetActor
@@ -662,8 +672,106 @@ class Query(_message.Message):
     adopt: bytes
     leave: bool
     copy_block: _value_pb2.Block
+    peer: PeerRequest
     block_data: bytes
-    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., renew_holds: _Optional[_Union[RenewHolds, _Mapping]] = ..., link_closed: _Optional[bytes] = ..., reattach_actor: _Optional[bytes] = ..., locate_actor: _Optional[bytes] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., renew_holds: _Optional[_Union[RenewHolds, _Mapping]] = ..., link_closed: _Optional[bytes] = ..., reattach_actor: _Optional[bytes] = ..., locate_actor: _Optional[bytes] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., peer: _Optional[_Union[PeerRequest, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
+
+class PeerRequest(_message.Message):
+    __slots__ = ("announce_retry", "keep_actor_spec", "release_actor_spec", "actor_for_reconstruction", "take_over", "mark_orphan", "group_in_use", "replace_orphan", "summarize_holds")
+    ANNOUNCE_RETRY_FIELD_NUMBER: _ClassVar[int]
+    KEEP_ACTOR_SPEC_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_ACTOR_SPEC_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_FOR_RECONSTRUCTION_FIELD_NUMBER: _ClassVar[int]
+    TAKE_OVER_FIELD_NUMBER: _ClassVar[int]
+    MARK_ORPHAN_FIELD_NUMBER: _ClassVar[int]
+    GROUP_IN_USE_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_ORPHAN_FIELD_NUMBER: _ClassVar[int]
+    SUMMARIZE_HOLDS_FIELD_NUMBER: _ClassVar[int]
+    announce_retry: TaskAttempts
+    keep_actor_spec: bytes
+    release_actor_spec: bytes
+    actor_for_reconstruction: bytes
+    take_over: TakeOver
+    mark_orphan: bytes
+    group_in_use: bytes
+    replace_orphan: ReplaceOrphan
+    summarize_holds: SummarizeHolds
+    def __init__(self, announce_retry: _Optional[_Union[TaskAttempts, _Mapping]] = ..., keep_actor_spec: _Optional[bytes] = ..., release_actor_spec: _Optional[bytes] = ..., actor_for_reconstruction: _Optional[bytes] = ..., take_over: _Optional[_Union[TakeOver, _Mapping]] = ..., mark_orphan: _Optional[bytes] = ..., group_in_use: _Optional[bytes] = ..., replace_orphan: _Optional[_Union[ReplaceOrphan, _Mapping]] = ..., summarize_holds: _Optional[_Union[SummarizeHolds, _Mapping]] = ...) -> None: ...
+
+class PeerAnswer(_message.Message):
+    __slots__ = ("actor_id", "group_unused", "name_outcome", "summary")
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    GROUP_UNUSED_FIELD_NUMBER: _ClassVar[int]
+    NAME_OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    actor_id: bytes
+    group_unused: bool
+    name_outcome: NameOutcome
+    summary: HoldSummary
+    def __init__(self, actor_id: _Optional[bytes] = ..., group_unused: bool = ..., name_outcome: _Optional[_Union[NameOutcome, str]] = ..., summary: _Optional[_Union[HoldSummary, _Mapping]] = ...) -> None: ...
+
+class TakeOver(_message.Message):
+    __slots__ = ("job_id", "lost", "object_ids")
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
+    job_id: bytes
+    lost: _containers.RepeatedCompositeFieldContainer[PeerAddress]
+    object_ids: bytes
+    def __init__(self, job_id: _Optional[bytes] = ..., lost: _Optional[_Iterable[_Union[PeerAddress, _Mapping]]] = ..., object_ids: _Optional[bytes] = ...) -> None: ...
+
+class ReplaceOrphan(_message.Message):
+    __slots__ = ("actor_id", "job_id")
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    actor_id: bytes
+    job_id: bytes
+    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ...) -> None: ...
+
+class SummarizeHolds(_message.Message):
+    __slots__ = ("path", "seeds", "idle_actors")
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    SEEDS_FIELD_NUMBER: _ClassVar[int]
+    IDLE_ACTORS_FIELD_NUMBER: _ClassVar[int]
+    path: _containers.RepeatedScalarFieldContainer[bytes]
+    seeds: bytes
+    idle_actors: bool
+    def __init__(self, path: _Optional[_Iterable[bytes]] = ..., seeds: _Optional[bytes] = ..., idle_actors: bool = ...) -> None: ...
+
+class HoldSummary(_message.Message):
+    __slots__ = ("suspects", "holders")
+    class HoldersEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    SUSPECTS_FIELD_NUMBER: _ClassVar[int]
+    HOLDERS_FIELD_NUMBER: _ClassVar[int]
+    suspects: _containers.RepeatedCompositeFieldContainer[Suspect]
+    holders: _containers.ScalarMap[str, str]
+    def __init__(self, suspects: _Optional[_Iterable[_Union[Suspect, _Mapping]]] = ..., holders: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class Suspect(_message.Message):
+    __slots__ = ("object_id", "stamp", "keeps", "peers", "upstreams", "witnesses", "pinned", "work")
+    OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
+    STAMP_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_FIELD_NUMBER: _ClassVar[int]
+    PEERS_FIELD_NUMBER: _ClassVar[int]
+    UPSTREAMS_FIELD_NUMBER: _ClassVar[int]
+    WITNESSES_FIELD_NUMBER: _ClassVar[int]
+    PINNED_FIELD_NUMBER: _ClassVar[int]
+    WORK_FIELD_NUMBER: _ClassVar[int]
+    object_id: bytes
+    stamp: int
+    keeps: _containers.RepeatedScalarFieldContainer[int]
+    peers: _containers.RepeatedScalarFieldContainer[bytes]
+    upstreams: _containers.RepeatedScalarFieldContainer[bytes]
+    witnesses: _containers.RepeatedScalarFieldContainer[bytes]
+    pinned: bool
+    work: int
+    def __init__(self, object_id: _Optional[bytes] = ..., stamp: _Optional[int] = ..., keeps: _Optional[_Iterable[int]] = ..., peers: _Optional[_Iterable[bytes]] = ..., upstreams: _Optional[_Iterable[bytes]] = ..., witnesses: _Optional[_Iterable[bytes]] = ..., pinned: bool = ..., work: _Optional[int] = ...) -> None: ...
 
 class RenewHolds(_message.Message):
     __slots__ = ("object_ids", "stamps")
@@ -913,7 +1021,7 @@ class ExplainTask(_message.Message):
     def __init__(self, object_id: _Optional[bytes] = ...) -> None: ...
 
 class Reply(_message.Message):
-    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "node_labels", "object_ids", "pending_object_ids", "elsewhere", "holds_renewed", "block_data", "location")
+    __slots__ = ("id", "error", "actor", "entries", "total", "available", "text", "state", "placement_groups", "named_actors", "permit_ns", "node_labels", "object_ids", "pending_object_ids", "elsewhere", "holds_renewed", "block_data", "location", "peer")
     class TotalEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -953,6 +1061,7 @@ class Reply(_message.Message):
     HOLDS_RENEWED_FIELD_NUMBER: _ClassVar[int]
     BLOCK_DATA_FIELD_NUMBER: _ClassVar[int]
     LOCATION_FIELD_NUMBER: _ClassVar[int]
+    PEER_FIELD_NUMBER: _ClassVar[int]
     id: int
     error: _value_pb2.ErrorValue
     actor: ActorFound
@@ -971,7 +1080,8 @@ class Reply(_message.Message):
     holds_renewed: bool
     block_data: bytes
     location: ActorLocation
-    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., node_labels: _Optional[_Mapping[str, str]] = ..., object_ids: _Optional[bytes] = ..., pending_object_ids: _Optional[bytes] = ..., elsewhere: _Optional[_Iterable[_Union[ObjectsAt, _Mapping]]] = ..., holds_renewed: bool = ..., block_data: _Optional[bytes] = ..., location: _Optional[_Union[ActorLocation, _Mapping]] = ...) -> None: ...
+    peer: PeerAnswer
+    def __init__(self, id: _Optional[int] = ..., error: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., actor: _Optional[_Union[ActorFound, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[KeyValueEntry, _Mapping]]] = ..., total: _Optional[_Mapping[str, int]] = ..., available: _Optional[_Mapping[str, int]] = ..., text: _Optional[str] = ..., state: _Optional[bytes] = ..., placement_groups: _Optional[_Iterable[_Union[PlacementGroupInfo, _Mapping]]] = ..., named_actors: _Optional[_Iterable[_Union[NamedActor, _Mapping]]] = ..., permit_ns: _Optional[int] = ..., node_labels: _Optional[_Mapping[str, str]] = ..., object_ids: _Optional[bytes] = ..., pending_object_ids: _Optional[bytes] = ..., elsewhere: _Optional[_Iterable[_Union[ObjectsAt, _Mapping]]] = ..., holds_renewed: bool = ..., block_data: _Optional[bytes] = ..., location: _Optional[_Union[ActorLocation, _Mapping]] = ..., peer: _Optional[_Union[PeerAnswer, _Mapping]] = ...) -> None: ...
 
 class ActorFound(_message.Message):
     __slots__ = ("actor_id", "template")
