@@ -31,21 +31,11 @@ type orphanQueries struct {
 func (oq *orphanQueries) replaceElsewhere(j *kernel.Job, holder id.Actor) (replaced bool) {
 	ctx, cancel := context.WithTimeout(oq.Ctx, peers.CallTimeout)
 	defer cancel()
-	found, _ := kernel.ReadRecord(
-		ctx,
-		oq.Shared,
-		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: holder[:]},
-	)
-	record := found.GetActor()
+	record, _ := kernel.ReadActor(ctx, oq.Shared, holder) // After an error there is no record.
 	if string(record.GetJobId()) != string(j.ID[:]) {
 		return false
 	}
-	for _, ref := range []*mobulav1.NodeRef{record.GetHome(), record.GetNode()} {
-		node, err := id.FromBytes[id.Node](ref.GetNodeId())
-		if err != nil || node == oq.ID {
-			continue
-		}
-		l, err := oq.peers.LinkForCalls(ctx, j, node, nil)
+	for l, err := range oq.peers.ToOwnerAndHost(ctx, j, record) {
 		if err != nil {
 			return false
 		}

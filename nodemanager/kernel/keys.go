@@ -22,6 +22,13 @@ func ReadRecord(ctx context.Context, sh *Shared, key *mobulav1.RecordKey) (*mobu
 	return resp.GetRecords()[0], nil
 }
 
+// ReadActor returns the record of an actor, or nil if it does not exist. It does not wait for the commands that this
+// node has queued. A caller that must see their effect flushes the recorder first.
+func ReadActor(ctx context.Context, sh *Shared, aid id.Actor) (*mobulav1.ActorRecord, error) {
+	r, err := ReadRecord(ctx, sh, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
+	return r.GetActor(), err
+}
+
 // ReadKey returns a key, or nil if it does not exist.
 func ReadKey(ctx context.Context, sh *Shared, namespace, name string) (*mobulav1.KeyRecord, error) {
 	r, err := ReadRecord(ctx, sh,

@@ -182,8 +182,8 @@ func (s *actorSearch) askNode(ctx context.Context, r *searchRound, nodeID []byte
 
 // readRecord reads the record of an actor.
 func (s *actorSearch) readRecord(ctx context.Context, aid id.Actor) clue {
-	found, err := kernel.ReadRecord(ctx, s.Shared, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
-	return clue{fromRecord: true, record: found.GetActor(), err: err}
+	record, err := kernel.ReadActor(ctx, s.Shared, aid)
+	return clue{fromRecord: true, record: record, err: err}
 }
 
 // conclude judges a round in which no node has taken the calls. A record that is dead because a node was lost is not

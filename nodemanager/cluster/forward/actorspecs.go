@@ -72,15 +72,7 @@ func (sk *SpecKeeper) keep(a *kernel.Actor) {
 func (sk *SpecKeeper) askCreator(j *kernel.Job, aid id.Actor) *kernel.Link {
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(sk.Ctx), sk.Limits.Answer)
 	defer cancel()
-	var record *mobulav1.ActorRecord
-	for pause, began := backoff.New(execution.NameRetry, execution.LookupPause), time.Now(); record == nil; {
-		found, err := kernel.ReadRecord(ctx, sk.Shared,
-			&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
-		if record = found.GetActor(); record == nil &&
-			(err == nil && time.Since(began) > recordGrace || !pause.Wait(ctx)) {
-			return nil
-		}
-	}
+	record := sk.awaitRecord(ctx, aid)
 	creator, err := id.FromBytes[id.Node](record.GetHome().GetNodeId())
 	if err != nil || creator == sk.ID || record.GetMaxRestarts() == 0 {
 		return nil
@@ -97,6 +89,17 @@ func (sk *SpecKeeper) askCreator(j *kernel.Job, aid id.Actor) *kernel.Link {
 		return nil
 	}
 	return l
+}
+
+// awaitRecord returns the record of an actor. It returns nil if the record is still missing after recordGrace, or if
+// ctx ends. It runs without the lock.
+func (sk *SpecKeeper) awaitRecord(ctx context.Context, aid id.Actor) *mobulav1.ActorRecord {
+	for pause, began := backoff.New(execution.NameRetry, execution.LookupPause), time.Now(); ; {
+		record, err := kernel.ReadActor(ctx, sk.Shared, aid)
+		if record != nil || err == nil && time.Since(began) > recordGrace || !pause.Wait(ctx) {
+			return record
+		}
+	}
 }
 
 // where returns where the spec of a route's actor is kept now.

@@ -43,10 +43,9 @@ func (kr *KillRecords) read(aid id.Actor, then func(*mobulav1.ActorRecord)) {
 	kr.Loop.GoBackground(func() {
 		for pause := backoff.New(execution.NameRetry, execution.LookupPause); kr.recorder.Flush(kr.Ctx) == nil; {
 			ctx, cancel := context.WithTimeout(kr.Ctx, kr.Limits.Answer)
-			found, err := kernel.ReadRecord(ctx, kr.Shared,
-				&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]})
+			record, err := kernel.ReadActor(ctx, kr.Shared, aid)
 			if cancel(); err == nil {
-				kr.Loop.Locked(func() { then(found.GetActor()) })
+				kr.Loop.Locked(func() { then(record) })
 				return
 			}
 			if !pause.Wait(kr.Ctx) {

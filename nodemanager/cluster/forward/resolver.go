@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -15,10 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/objects"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
 )
-
-// lookupDialTimeout is how long a lookup waits for a link before it reads the actor's record again.
-const lookupDialTimeout = 5 * time.Second
 
 // Resolver gets the handle of an actor from another node, for a lookup that this node cannot answer.
 //
@@ -38,15 +35,14 @@ type Resolver struct {
 func (rv *Resolver) FindAtOwner(
 	ctx context.Context, s *kernel.Session, a *mobulav1.ActorRecord, q *mobulav1.GetActor, r *mobulav1.Reply,
 ) (asked bool, err error) {
-	for _, ref := range []*mobulav1.NodeRef{a.GetHome(), a.GetNode()} {
-		node, malformed := id.FromBytes[id.Node](ref.GetNodeId())
-		if malformed != nil || node == rv.ID && ref.GetEpoch() != rv.Config.Epoch {
-			continue
+	owner := peerref.OfRecord(a.GetHome())
+	if rv.Config.Network == nil || owner.Node == rv.ID && owner.Epoch == rv.Config.Epoch {
+		return false, nil
+	}
+	for l, failed := range rv.peers.ToOwnerAndHost(ctx, s.Job, a) {
+		if failed == nil {
+			failed = rv.askForActor(ctx, s, l, q, r)
 		}
-		if node == rv.ID || rv.Config.Network == nil || asked && string(node[:]) == string(a.GetHome().GetNodeId()) {
-			break
-		}
-		failed := rv.askNodeForActor(ctx, s, node, q, r)
 		if failed == nil {
 			return true, nil
 		}
@@ -55,16 +51,10 @@ func (rv *Resolver) FindAtOwner(
 	return asked, err
 }
 
-// askNodeForActor asks a peer for the handle of a named actor.
-func (rv *Resolver) askNodeForActor(
-	ctx context.Context, s *kernel.Session, node id.Node, q *mobulav1.GetActor, r *mobulav1.Reply,
+// askForActor asks the peer of a link for the handle of a named actor.
+func (rv *Resolver) askForActor(
+	ctx context.Context, s *kernel.Session, l *kernel.Link, q *mobulav1.GetActor, r *mobulav1.Reply,
 ) error {
-	opening, cancel := context.WithTimeout(ctx, lookupDialTimeout)
-	defer cancel()
-	l, err := rv.peers.LinkForCalls(opening, s.Job, node, nil)
-	if err != nil {
-		return err
-	}
 	found, err := rv.peers.Ask(ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_GetActor{GetActor: q}})
 	if err != nil {
 		return err

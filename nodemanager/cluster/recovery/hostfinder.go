@@ -7,7 +7,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
@@ -178,12 +177,10 @@ func (hf *HostFinder) afterLoss(x *hostSearch) error {
 	ctx, cancel := context.WithTimeout(hf.Ctx, hf.Limits.Answer)
 	defer cancel()
 	a := x.actor
-	found, err := kernel.ReadRecord(ctx, hf.Shared,
-		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_ACTORS, Id: a.Handle.ID[:id.TaskSize]})
+	record, err := kernel.ReadActor(ctx, hf.Shared, a.Handle.ID.Task())
 	if err != nil {
 		return err
 	}
-	record := found.GetActor()
 	at, dead := peerref.OfRecord(record.GetNode()), record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD
 	// The host had passed the constructor on.
 	if !dead && at.Known() && at.Node != hf.ID && at.Node != x.host.Node && !hf.peers.HasDied(at) {
