@@ -2,8 +2,6 @@ package execution
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/labels"
@@ -53,18 +51,6 @@ func unmetSelector(has map[string]string, bundles []*mobulav1.Bundle) string {
 		}
 	}
 	return ""
-}
-
-// BundleDemand converts a bundle for the control plane.
-func BundleDemand(b *mobulav1.Bundle) *mobulav1.BundleDemand {
-	d := new(mobulav1.BundleDemand)
-	for _, name := range slices.Sorted(maps.Keys(b.GetResources())) {
-		d.Demand = append(d.Demand, &mobulav1.Quantity{Name: name, Units: b.GetResources()[name]})
-	}
-	for _, label := range slices.Sorted(maps.Keys(b.GetLabelSelector())) {
-		d.Labels = append(d.Labels, &mobulav1.NodeLabel{Name: label, Value: b.GetLabelSelector()[label]})
-	}
-	return d
 }
 
 // Selects reports whether a template's tasks may run on a node with these labels. A peer whose labels are not known yet

@@ -1,14 +1,10 @@
 package execution
 
 import (
-	"context"
-	"encoding/hex"
 	"fmt"
-	"slices"
 	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/labels"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
@@ -42,21 +38,4 @@ func UnknownNodes(t *kernel.Template, ids []string) *mobulav1.ErrorValue {
 		Message:   fmt.Sprintf("%s can never run: there is no node with the id %s", t.Name, strings.Join(ids, " or ")),
 		Hint:      "select the id of a node of this cluster",
 	}
-}
-
-// LacksAllNodes reports whether the control plane has answered that it has a record of none of these nodes. It runs
-// without the lock.
-func LacksAllNodes(ctx context.Context, sh *kernel.Shared, ids []string) bool {
-	r := new(mobulav1.GetRecordsRequest)
-	for _, text := range ids {
-		if node, err := hex.DecodeString(text); err == nil && len(node) == len(id.Node{}) {
-			r.Keys = append(r.Keys, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: node})
-		}
-	}
-	if len(r.GetKeys()) == 0 {
-		return true
-	}
-	resp, err := sh.Config.ControlPlane.GetRecords(ctx, r)
-	return err == nil && !slices.ContainsFunc(resp.GetRecords(),
-		func(r *mobulav1.Record) bool { return r.GetNode() != nil })
 }

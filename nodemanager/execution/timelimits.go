@@ -15,10 +15,6 @@ var timeLimitErrors = []string{
 	"builtins.Exception",
 }
 
-// TimeLimitGuard is a malformed environment variable that version 0.2.0 has added to the lineage record of a template
-// with a time limit. A replay removes it.
-const TimeLimitGuard = "time_limit=needs a newer node"
-
 // timeLimiter measures the running time of the tasks that have a time limit, on the node whose worker runs them.
 //
 // Invariants:

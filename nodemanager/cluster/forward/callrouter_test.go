@@ -224,7 +224,11 @@ func TestCallsThatWaitForARouteAreListedAndExplained(t *testing.T) {
 		caller.Locked(func(n *nodetest.Node) {
 			r := n.Router.RecordsOf(n.Actors.Get(c.Actor.ID).Handle)[0]
 			n.Locator.Forget(r.ID)
-			n.Lifecycle.Routing().Suspend(&r.Actor, forward.HoldLost(), n.Loop.Now())
+			cause := &mobulav1.ErrorValue{
+				Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+				Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+			}
+			n.Lifecycle.Routing().Suspend(&r.Actor, cause, n.Loop.Now())
 		})
 		queued := third.Submit(method, nodetest.On(c.Actor))
 		wait.UntilMet(t, func() string {

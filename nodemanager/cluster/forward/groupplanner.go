@@ -3,6 +3,7 @@ package forward
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -218,7 +219,7 @@ func (gp *GroupPlanner) ask(p *kernel.Group, ticket int) {
 		MayWait:          q.MayWait,
 	}
 	for _, i := range q.Bundles {
-		r.Bundles = append(r.Bundles, execution.BundleDemand(p.Info.GetBundles()[i]))
+		r.Bundles = append(r.Bundles, bundleDemand(p.Info.GetBundles()[i]))
 	}
 	gp.Loop.GoBackground(func() {
 		ctx, cancel := context.WithTimeout(gp.Ctx, kernel.QueryTimeout)
@@ -231,6 +232,18 @@ func (gp *GroupPlanner) ask(p *kernel.Group, ticket int) {
 		}
 		gp.Loop.Locked(func() { gp.onPlanned(p, ticket, resp) })
 	})
+}
+
+// bundleDemand converts a bundle for the control plane.
+func bundleDemand(b *mobulav1.Bundle) *mobulav1.BundleDemand {
+	d := new(mobulav1.BundleDemand)
+	for _, name := range slices.Sorted(maps.Keys(b.GetResources())) {
+		d.Demand = append(d.Demand, &mobulav1.Quantity{Name: name, Units: b.GetResources()[name]})
+	}
+	for _, label := range slices.Sorted(maps.Keys(b.GetLabelSelector())) {
+		d.Labels = append(d.Labels, &mobulav1.NodeLabel{Name: label, Value: b.GetLabelSelector()[label]})
+	}
+	return d
 }
 
 // onPlanned handles the control plane's choice of nodes.

@@ -125,15 +125,6 @@ func (ra *RemoteActors) OnActorGone(s *kernel.Session, m *mobulav1.ActorGone) er
 	return nil
 }
 
-// HoldLost returns the cause for a handle whose hold was lost with a link.
-func HoldLost() *mobulav1.ErrorValue {
-	return &mobulav1.ErrorValue{
-		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
-		Message:   "the node at which the handle was held was lost",
-		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
-	}
-}
-
 // DropCallsOf drops the calls of a closed link that have not started. The peer retries them or reports them as failed,
 // so they must not start after its later calls.
 func (ra *RemoteActors) DropCallsOf(l *kernel.Link) {

@@ -2,6 +2,7 @@ package forward
 
 import (
 	"context"
+	"encoding/hex"
 	"slices"
 	"time"
 
@@ -73,7 +74,7 @@ func (sb *Spillback) selectNodes(t *kernel.Template, tasks int) {
 		defer cancel()
 		resp, err := sb.Config.ControlPlane.FindRoom(ctx, r)
 		unknown := ids != nil && infeasible && err == nil && len(resp.GetRooms()) == 0 &&
-			execution.LacksAllNodes(ctx, sb.Shared, ids)
+			lacksAllNodes(ctx, sb.Shared, ids)
 		sb.Loop.Locked(func() {
 			ofJob.inFlight--
 			pace.inFlight = false
@@ -88,6 +89,23 @@ func (sb *Spillback) selectNodes(t *kernel.Template, tasks int) {
 			sb.onNodesSelected(t, tasks, resp.GetRooms(), err == nil)
 		})
 	})
+}
+
+// lacksAllNodes reports whether the control plane has answered that it has a record of none of these nodes. It runs
+// without the lock.
+func lacksAllNodes(ctx context.Context, sh *kernel.Shared, ids []string) bool {
+	r := new(mobulav1.GetRecordsRequest)
+	for _, text := range ids {
+		if node, err := hex.DecodeString(text); err == nil && len(node) == len(id.Node{}) {
+			r.Keys = append(r.Keys, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: node})
+		}
+	}
+	if len(r.GetKeys()) == 0 {
+		return true
+	}
+	resp, err := sh.Config.ControlPlane.GetRecords(ctx, r)
+	return err == nil && !slices.ContainsFunc(resp.GetRecords(),
+		func(r *mobulav1.Record) bool { return r.GetNode() != nil })
 }
 
 // onNodesSelected connects a job to the first execution.SelectNodesMax new nodes, and to as many more as its tasks can

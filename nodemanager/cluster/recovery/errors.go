@@ -20,6 +20,15 @@ func ownerDied(owner peerref.Ref) *mobulav1.ErrorValue {
 	}
 }
 
+// holdLost returns the cause for a handle whose hold was lost with a link.
+func holdLost() *mobulav1.ErrorValue {
+	return &mobulav1.ErrorValue{
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_NODE_LOST,
+		Message:   "the node at which the handle was held was lost",
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+	}
+}
+
 // unrenewedError returns the error of a borrowed object whose hold could not be renewed.
 func unrenewedError(x *renewal, b *remoteobjects.Borrowed) *mobulav1.ErrorValue {
 	if x.phase == askingOwner {

@@ -5,7 +5,6 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
-	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -88,7 +87,7 @@ func (hr *HoldRenewer) OnLostNamed(l *kernel.Link, o *ownership.Object, owner pe
 		// The peer's own hold ends with this frame.
 		hr.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]})
 		b.SetOwner(owner)
-		hr.start(&renewal{object: o, owner: owner, from: l, cause: forward.HoldLost(), lasting: true})
+		hr.start(&renewal{object: o, owner: owner, from: l, cause: holdLost(), lasting: true})
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -153,12 +152,16 @@ func (ow *OwnerTransfers) replayActor(
 	return true
 }
 
+// timeLimitGuard is a malformed environment variable that version 0.2.0 has added to the lineage record of a template
+// with a time limit. A replay removes it.
+const timeLimitGuard = "time_limit=needs a newer node"
+
 // acquireTemplate registers a recorded template on this node. The caller must release it.
 func (ow *OwnerTransfers) acquireTemplate(x *ownerTransfer, m *mobulav1.Template) *kernel.Template {
 	if env := m.GetOptions().GetRuntimeEnv(); env != "" {
 		m.Options.RuntimeEnv = ow.artifacts.Localize(env)
 	}
-	delete(m.GetOptions().GetEnv(), execution.TimeLimitGuard)
+	delete(m.GetOptions().GetEnv(), timeLimitGuard)
 	tmpl := ow.templates.Intern(x.submitter, m, nil)
 	ow.templates.Retain(tmpl)
 	return tmpl

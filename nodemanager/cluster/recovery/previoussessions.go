@@ -9,7 +9,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/execution"
@@ -70,7 +69,7 @@ func (ps *PreviousSessions) moveHold(s *kernel.Session, handle id.Object) {
 	}
 	if b, ok := x.Object.Producer.(*remoteobjects.Borrowed); ok && b.Name != nil {
 		ps.ownerTransfers.moveHandle(x.Object, b, s.Job)
-		ps.renewer.move(x, b, forward.HoldLost())
+		ps.renewer.move(x, b, holdLost())
 	}
 }
 
