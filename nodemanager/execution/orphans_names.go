@@ -28,11 +28,8 @@ type NameReclaimer struct {
 
 // replaceOrphan kills the actor that has a name, if it is an orphan of the job. It calls then under the lock.
 func (nr *NameReclaimer) replaceOrphan(j *kernel.Job, holder id.Actor, then func(replaced bool)) {
-	if outcome := nr.ReplaceHere(
-		j.ID,
-		holder,
-	); outcome != mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED ||
-		nr.Config.Network == nil {
+	outcome := nr.ReplaceHere(j.ID, holder)
+	if outcome != mobulav1.NameOutcome_NAME_OUTCOME_UNSPECIFIED || nr.Config.Network == nil {
 		then(outcome == mobulav1.NameOutcome_NAME_OUTCOME_REPLACED)
 		return
 	}

@@ -54,7 +54,7 @@ func (pl *Links) askIf(
 	}
 }
 
-// AskThen is Ask  without a time limit. It calls then under the lock, in the event that handles the reply.
+// AskThen is Ask without a time limit. It calls then under the lock, in the event that handles the reply.
 func (pl *Links) AskThen(l *kernel.Link, q *mobulav1.Query, then func(*mobulav1.Reply)) error {
 	queries := &transportOf(l).queries
 	_, err := pl.askIf(pl.Ctx, l, q, func() bool {
@@ -81,7 +81,7 @@ func (pl *Links) OnReply(s *kernel.Session, m *mobulav1.Reply) error {
 	return nil
 }
 
-// CallTimeout is how long a search waits for a node. A node that does not answer keeps all that it may use.
+// CallTimeout is how long Call waits for an answer. In a search, a node that does not answer keeps all that it may use.
 const CallTimeout = 5 * time.Second // limits.md: orphanAnswer
 
 // Call sends a request over a link, and waits for the answer for at most CallTimeout. An error in the reply is returned

@@ -49,6 +49,9 @@ func decodeTakeOver(m *mobulav1.TakeOver) (r takeOverRequest, ok bool) {
 	}
 	r.Job, r.Objects = job, slices.Collect(objects)
 	for _, owner := range m.GetLost() {
+		if len(owner.GetNodeId()) != len(id.Node{}) {
+			return r, false
+		}
 		r.Lost = append(r.Lost, peerref.Decode(owner))
 	}
 	return r, len(r.Lost) > 0
@@ -130,7 +133,7 @@ type TakeOverServer struct {
 	renewer        *HoldRenewer
 }
 
-// OnRequest takes over the objects that a peer's query names. It sends r, once this node has made its claims.
+// OnRequest takes over the objects that a peer's query names. It sends r once this node has made its claims.
 func (tv *TakeOverServer) OnRequest(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) {
 	request, ok := decodeTakeOver(q.GetPeer().GetTakeOver())
 	j := tv.jobs.Get(request.Job)

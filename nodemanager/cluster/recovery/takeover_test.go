@@ -1,0 +1,35 @@
+package recovery
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/peerref"
+)
+
+func TestAFullTakeOverFitsIntoAFrameAndSurvivesEncoding(t *testing.T) {
+	t.Parallel()
+	want := takeOverRequest{Job: id.Job{7}, Lost: []peerref.Ref{
+		{Node: id.Node{2}, Address: "second:1", Epoch: 5}, {Node: id.Node{1}, Address: "first:1", Epoch: 3},
+	}}
+	for i := range uint32(takeOverBatch) {
+		want.Objects = append(want.Objects, id.Task{9}.Object(i))
+	}
+	payload, q := kernel.MustEncode(kernel.PeerQuery(want.encode())), new(mobulav1.Query)
+	if len(payload) > wire.MaxPayload {
+		t.Errorf("the query has %d bytes", len(payload))
+	}
+	if err := q.UnmarshalVT(payload); err != nil {
+		t.Fatal(err)
+	}
+	got, ok := decodeTakeOver(q.GetPeer().GetTakeOver())
+	if !ok || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded: %t, with job %v, owners %v and the same objects: %t", ok, got.Job, got.Lost,
+			slices.Equal(got.Objects, want.Objects))
+	}
+}
