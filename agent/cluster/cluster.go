@@ -324,7 +324,6 @@ func (c *cluster) Dial(ctx context.Context, node id.Node, address, protocol stri
 func (c *cluster) Serve(state *stateapi.Server, hasLeader bool) {
 	c.answers = c.serveRPC(state.Register)
 	c.serveSecretHolders(state)
-	c.node.FindActorCycles()
 	close(c.served)
 	c.register()
 	c.updateExitNotice()

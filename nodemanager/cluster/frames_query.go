@@ -25,11 +25,6 @@ func (c eventPort) onQuery(s *kernel.Session, q *mobulav1.Query) error {
 	case *mobulav1.Query_OfferCode:
 		c.Peers.Shipper.OnQuery(s, q, r)
 		return nil
-	case *mobulav1.Query_State:
-		if c.cycles.onQuery(s, q, r) {
-			return nil
-		}
-		return c.clients.Query(s, q)
 	default:
 		return c.clients.Query(s, q)
 	}
@@ -68,7 +63,7 @@ func (c eventPort) onRequest(s *kernel.Session, q *mobulav1.Query, r *mobulav1.R
 	case *mobulav1.PeerRequest_ReplaceOrphan:
 		c.orphanQueries.onReplace(s, q, r)
 	case *mobulav1.PeerRequest_SummarizeHolds:
-		c.orphanSearch.onQuery(s, q, r)
+		c.unreachable.onQuery(s, q, r)
 	default:
 		r.Error = kernel.BadRequest("this node does not know the request")
 		return true

@@ -36,9 +36,8 @@ type Components struct {
 	Forwarding *forward.Components
 	Recovery   *recovery.Components
 
-	orphanSearch  *orphanSearch
+	unreachable   *unreachableSearch
 	orphanQueries *orphanQueries
-	cycles        *cycleFinder
 	channels      *channel.Pool
 	clients       service.ClientRoutes
 }
@@ -72,14 +71,13 @@ func newComponents(core service.Components, clients service.ClientRoutes) *Compo
 	c.Forwarding = forward.New(k, o, x, c.Peers, c.Remote)
 	c.Recovery = recovery.New(k, o, w, x, c.Peers, c.Remote, c.Forwarding)
 	c.Remote.Connect(c.Forwarding.Reconstruction, c.Forwarding.Spillback, c.Recovery.Renewer)
-	c.orphanSearch = &orphanSearch{Shared: k.Shared, queries: k.Queries, peers: c.Peers.Links, orphans: x.Orphans}
+	c.unreachable = &unreachableSearch{
+		Shared: k.Shared, queries: k.Queries, orphans: x.Orphans, reclaimer: x.Reclaimer, peers: c.Peers.Links,
+		ownerTransfers: c.Recovery.OwnerTransfers,
+	}
 	c.orphanQueries = &orphanQueries{
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, queries: k.Queries, groups: x.Groups,
 		orphanedGroups: x.OrphanedGroups, names: x.Names, peers: c.Peers.Links,
-	}
-	c.cycles = &cycleFinder{
-		Shared: k.Shared, jobs: k.Jobs, queries: k.Queries, actors: x.Actors, peers: c.Peers.Links,
-		remote: c.Remote.Table, lenders: c.Remote.Lenders, ownerTransfers: c.Recovery.OwnerTransfers,
 	}
 	return c
 }
@@ -98,9 +96,6 @@ func (c *Components) open() error {
 
 // Membership returns what the node offers to the sender of its heartbeats.
 func (n *Node) Membership() Membership { return Membership{n.parts} }
-
-// FindActorCycles makes the node take part in the search for cycles of actors across nodes, until it closes.
-func (n *Node) FindActorCycles() { n.parts.cycles.enable() }
 
 // ServeNode serves a connection from another node until it closes. The node must have a Network.
 func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {

@@ -35,7 +35,6 @@ func TestEveryComponentIsConnected(t *testing.T) {
 var setLater = map[string]string{
 	"objects.Overflow.refusal":    "when a batch is not stored",
 	"peers.JobFollower.stopWatch": "when the node first follows a job",
-	"cluster.cycleFinder.serve":   "by FindActorCycles",
 }
 
 // wiring walks from a node's Components to everything that they refer to.

@@ -148,7 +148,8 @@ func (c eventPort) Start() {
 	if c.Config.Network != nil {
 		c.Loop.GoBackground(c.Recovery.Watcher.Run)
 		c.Loop.GoBackground(c.Peers.Prober.Run)
-		c.Loop.GoBackground(c.orphanSearch.run)
+		c.Loop.GoBackground(c.unreachable.watchOrphans)
+		c.Loop.GoBackground(c.unreachable.watchIdleActors)
 	}
 	if kernel.KeepsDetached(c.Shared) {
 		c.Loop.GoBackground(c.Forwarding.GroupDirectory.Run)

@@ -28,7 +28,7 @@ type HandleCollector struct {
 	actors *ActorTable
 	groups *GroupTable
 
-	reclaimer *reclaimer // runs on the same ticks
+	reclaimer *Reclaimer // runs on the same ticks
 
 	waited int // ticks for which work has waited since the last request
 	pause  int // ticks between the last request and the next

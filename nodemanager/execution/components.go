@@ -24,7 +24,7 @@ type Components struct {
 	Groups            *GroupTable
 	Orphans           *OrphanTable
 	OrphanedGroups    *OrphanedGroups
-	reclaimer         *reclaimer
+	Reclaimer         *Reclaimer
 	Collector         *HandleCollector
 	Resolver          *ActorResolver
 	Names             *NameReclaimer
@@ -79,8 +79,8 @@ func New(
 		undecided: make(chan struct{}, 1),
 	}
 	c.OrphanedGroups = &OrphanedGroups{Shared: k.Shared, tasks: c.Tasks, actors: c.Actors, groups: c.Groups}
-	c.reclaimer = &reclaimer{Shared: k.Shared, jobs: k.Jobs, actors: c.Actors}
-	c.Collector = &HandleCollector{Shared: k.Shared, actors: c.Actors, groups: c.Groups, reclaimer: c.reclaimer}
+	c.Reclaimer = &Reclaimer{Shared: k.Shared, jobs: k.Jobs, actors: c.Actors}
+	c.Collector = &HandleCollector{Shared: k.Shared, actors: c.Actors, groups: c.Groups, reclaimer: c.Reclaimer}
 	c.Resolver = &ActorResolver{Shared: k.Shared, recorder: k.Recorder, objects: o.Table, actors: c.Actors}
 	c.Names = &NameReclaimer{
 		Shared: k.Shared, queries: k.Queries, actors: c.Actors, orphans: c.Orphans, resolver: c.Resolver,

@@ -117,7 +117,7 @@ func (op *OrphanTable) Graph(seeds []*ownership.Object) *orphan.Graph {
 	for _, t := range op.batch() {
 		seeds = append(slices.Clip(seeds), t.Object())
 	}
-	return orphan.NewGraph(op.Dir, orphanView{op.Shared, op.actors}, seeds, ReclaimHoldsMax)
+	return orphan.NewGraph(op.Dir, orphanView{op.Shared, op.actors}, seeds, reclaimHoldsMax)
 }
 
 // candidates returns the orphans that are not reachable on this node, and that no retry may join.

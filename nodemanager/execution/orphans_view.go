@@ -125,10 +125,7 @@ func (ov orphanView) describeActor(d *orphan.Description, a *kernel.Actor) {
 		d.Needed = true
 		return
 	}
-	d.Retained = slices.Clone(a.Spec.Refs)
-	if a.Checkpoint.Saved != nil {
-		d.Retained = append(d.Retained, a.Checkpoint.Saved)
-	}
+	d.Retained = retainedBy(a)
 	if a.Handle.Value() == nil {
 		d.Retained = append(d.Retained, a.Handle) // The constructor holds its result.
 	}

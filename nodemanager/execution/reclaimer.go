@@ -6,6 +6,7 @@ import (
 
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/orphan"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 )
 
@@ -14,15 +15,16 @@ const (
 	ReclaimInterval = 2 * time.Second
 	// ReclaimSearches is how many searches in a row must find an actor unreachable. They span ten seconds.
 	ReclaimSearches = 6
-	// ReclaimHoldsMax limits the holds that one search looks at, because it has the lock.
-	ReclaimHoldsMax = 100_000 // limits.md: searchedRefs
+	// reclaimHoldsMax limits the holds that one search looks at, because it has the lock.
+	reclaimHoldsMax = 100_000 // limits.md: searchedRefs
 )
 
-// reclaimer stops actors that only hold each other, which reference counts never do (ADR 39).
+// Reclaimer stops idle actors that only hold each other, which reference counts never do (ADR 39). It searches this
+// node by itself. If peers hold the actors, package cluster asks them, and idleView describes this node.
 //
-// Invariant: it stops no actor whose handle is held by a peer, a driver, a task or a call, directly or through values
-// and other actors.
-type reclaimer struct {
+// Invariant: it stops no actor whose handle is held by a driver, a task or a call, directly or through values and other
+// actors. The same applies to the hold of a peer, unless a verdict has found that hold unreachable.
+type Reclaimer struct {
 	*kernel.Shared
 	jobs   *kernel.JobTable
 	actors *ActorTable
@@ -31,14 +33,14 @@ type reclaimer struct {
 }
 
 // check searches if that is due.
-func (rc *reclaimer) check() {
+func (rc *Reclaimer) check() {
 	if rc.Loop.Now()-rc.searched >= int64(ReclaimInterval) {
 		rc.searched = rc.Loop.Now()
 		rc.stopUnreachableActors()
 	}
 }
 
-func (rc *reclaimer) stopUnreachableActors() {
+func (rc *Reclaimer) stopUnreachableActors() {
 	var all []*kernel.Actor
 	var described []ownership.Actor
 	for aid, a := range rc.actors.All() {
@@ -55,40 +57,90 @@ func (rc *reclaimer) stopUnreachableActors() {
 			described = append(described, ownership.Actor{Handle: a.Handle})
 		}
 	}
-	unreachable := rc.Dir.UnreachableActors(described, ReclaimHoldsMax)
+	unreachable := rc.Dir.UnreachableActors(described, reclaimHoldsMax)
 	for i, a := range all {
 		reach := &a.LastWorker.Reach
 		if reach.Unreachable++; !unreachable[i] {
 			reach.Unreachable = 0
 		} else if reach.Unreachable >= ReclaimSearches {
-			StopUnreachable(rc.jobs, rc.actors, a)
+			rc.stop(a)
 		}
 	}
 }
 
-// StopUnreachable stops an actor, and tells its driver, because a background thread of the actor may still have had
-// work to do.
-func StopUnreachable(jobs *kernel.JobTable, actors *ActorTable, a *kernel.Actor) {
-	jobs.WarnOnce(a.Job, "an idle actor of "+a.Template.Name+
+// JobsWithCandidates returns the jobs, apart from some, whose idle actors on this node may be in a cycle through
+// several nodes.
+func (rc *Reclaimer) JobsWithCandidates(except map[*kernel.Job]bool) (jobs []*kernel.Job) {
+	handles := rc.handles(func(j *kernel.Job) bool { return len(j.Links) > 0 && !except[j] })
+	for j := range rc.jobs.Values() {
+		if len(handles[j]) > 0 && rc.graph(j, handles[j]).HasCandidates() {
+			jobs = append(jobs, j)
+		}
+	}
+	return jobs
+}
+
+// Graph returns what some objects and the actors of a job lead to.
+func (rc *Reclaimer) Graph(j *kernel.Job, seeds []*ownership.Object) *orphan.Graph {
+	return rc.graph(j, append(rc.handles(func(other *kernel.Job) bool { return other == j })[j], seeds...))
+}
+
+func (rc *Reclaimer) graph(j *kernel.Job, seeds []*ownership.Object) *orphan.Graph {
+	return orphan.NewGraph(rc.Dir, idleView{rc.Shared, rc.actors, j}, seeds, reclaimHoldsMax)
+}
+
+// handles returns the handles of the actors that this node owns or runs, for each wanted job.
+func (rc *Reclaimer) handles(wanted func(*kernel.Job) bool) map[*kernel.Job][]*ownership.Object {
+	byJob := make(map[*kernel.Job][]*ownership.Object)
+	for aid, a := range rc.actors.All() {
+		if aid == a.ID && wanted(a.Job) && livesHere(a) {
+			byJob[a.Job] = append(byJob[a.Job], a.Handle)
+		}
+	}
+	return byJob
+}
+
+// ApplyVerdict stops the actors of a job that run on this node, are unreachable according to a verdict, and have not
+// changed since. The seeds are those of this node's last summary.
+func (rc *Reclaimer) ApplyVerdict(j *kernel.Job, seeds []*ownership.Object, verdict orphan.Verdict) {
+	g := rc.Graph(j, seeds)
+	g.Confirm(verdict)
+	var unreachable []*kernel.Actor // Stopping an actor invalidates the graph.
+	for aid, a := range rc.actors.All() {
+		if aid == a.ID && a.OwnWorker() != nil && !g.Reachable(a.Handle) {
+			unreachable = append(unreachable, a)
+		}
+	}
+	for _, a := range unreachable {
+		rc.stop(a)
+	}
+}
+
+// stop stops an actor, and tells its driver, because a background thread of the actor may still have had work to do.
+func (rc *Reclaimer) stop(a *kernel.Actor) {
+	rc.jobs.WarnOnce(a.Job, "an idle actor of "+a.Template.Name+
 		" was stopped, because only unreachable actors held its handle.",
 		"If it must keep running, keep a handle or give it a name.")
-	actors.End(a, a.Identity().OutOfScope(), false)
+	rc.actors.End(a, a.Identity().OutOfScope(), false)
 }
 
-// describeHolds describes an actor and its own worker for the search. A thread of the actor that submits or puts counts
-// as work.
+// describeHolds describes an actor and its own worker for the search within this node. A thread of the actor that
+// submits or puts counts as work.
 func describeHolds(a *kernel.Actor, w *kernel.Worker) ownership.Actor {
-	working := w.Tasks()+len(w.Abandoned) > 0 || w.Session.Flow.ReceivedCount != w.Reach.Received
-	d := DescribeRecord(a)
-	d.Session, d.Needed = w.Session.ID, d.Needed || working
-	return d
+	return ownership.Actor{
+		Handle: a.Handle, Session: w.Session.ID, Retained: retainedBy(a),
+		Needed: a.Name != "" || hasTasks(w) || w.Session.Flow.ReceivedCount != w.Reach.Received,
+	}
 }
 
-// DescribeRecord describes an actor without its worker.
-func DescribeRecord(a *kernel.Actor) ownership.Actor {
-	d := ownership.Actor{Handle: a.Handle, Retained: a.Spec.Refs, Needed: a.Name != ""}
+// hasTasks reports whether a worker runs anything, including tasks that the node has given up.
+func hasTasks(w *kernel.Worker) bool { return w.Tasks()+len(w.Abandoned) > 0 }
+
+// retainedBy returns the objects that the node holds so that it can restart an actor. The caller may append to them.
+func retainedBy(a *kernel.Actor) []*ownership.Object {
+	retained := slices.Clip(a.Spec.Refs)
 	if saved := a.Checkpoint.Saved; saved != nil {
-		d.Retained = append(slices.Clip(d.Retained), saved)
+		retained = append(retained, saved)
 	}
-	return d
+	return retained
 }

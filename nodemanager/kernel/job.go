@@ -48,7 +48,6 @@ type JobParts struct {
 	Avoided   Part // of package peers
 	Records   Part // of package remoteobjects
 	Spillback Part // of package forward
-	Cycles    Part // of package cluster
 }
 
 // JobTemplates indexes the templates of a job.

@@ -1,12 +1,13 @@
-// Package orphan decides which orphans nobody can reach (ADR 49). An orphan is a task or an actor whose creator was
-// killed or has crashed.
+// Package orphan decides which work nobody can reach. It serves the search for orphans (ADR 49), and the search for
+// idle actors that hold only each other through several nodes (ADR 39). An orphan is a task or an actor whose creator
+// was killed or has crashed.
 //
-// The package uses trial deletion. A Graph starts at some objects of one node, and counts the holds that orphans, their
-// values and the calls of dead processes explain. An object with any further hold is reachable, and so is all that it
-// holds. A hold of an unknown kind can therefore keep an orphan running, but can never stop one.
+// The package uses trial deletion. A Graph starts at some objects of one node, and counts the holds that its Node
+// explains. Each search has its own Node. An object with any further hold is reachable, and so is all that it holds. A
+// hold of an unknown kind can therefore keep work running, but can never stop what it leads to.
 //
 // An object may also be held on other nodes. Each node then describes its part of the graph in a Summary, and Decide
-// joins two rounds of summaries.
+// joins two rounds of summaries. For idle actors, SummarizeIdle and DecideIdle add pins to that.
 //
 // The package is pure. It only reads the directory, except that it gives stamps to objects.
 package orphan
@@ -37,6 +38,10 @@ type Description struct {
 	Upstreams []Peer
 	// Witnesses are further peers that may use the object without a hold.
 	Witnesses []Peer
+	// Pinned says that the object must not lose its last holder. Only the search for idle actors has pins.
+	Pinned bool
+	// Work changes whenever the process of Session submits or puts something.
+	Work uint64
 }
 
 // Node is the node whose objects a Graph has.
@@ -61,6 +66,8 @@ type vertex struct {
 	root      *vertex             // the vertex from which it was reached, or nil
 
 	peers, upstreams, witnesses []Peer
+	hasProcess, pinned          bool
+	work                        uint64
 }
 
 // isShared reports whether other nodes have a say about the vertex.
@@ -68,10 +75,11 @@ func (v *vertex) isShared() bool { return len(v.peers)+len(v.upstreams)+len(v.wi
 
 // Graph has the objects that some seeds lead to. It is valid until the directory changes.
 type Graph struct {
-	dir      *ownership.Directory
-	node     Node
-	vertices []*vertex
-	byObject map[*ownership.Object]*vertex
+	dir       *ownership.Directory
+	node      Node
+	vertices  []*vertex
+	byObject  map[*ownership.Object]*vertex
+	truncated bool // some vertices count as reachable only because of the limit
 }
 
 // NewGraph marks all that is reachable on this node. Once it has looked at holdsMax holds, it counts the remaining
@@ -81,9 +89,11 @@ func NewGraph(dir *ownership.Directory, node Node, seeds []*ownership.Object, ho
 	for _, o := range seeds {
 		g.add(o)
 	}
-	for i := 0; i < len(g.vertices) && holdsMax > 0; i++ {
-		holdsMax -= g.expand(g.vertices[i])
+	expanded := 0
+	for ; expanded < len(g.vertices) && holdsMax > 0; expanded++ {
+		holdsMax -= g.expand(g.vertices[expanded])
 	}
+	g.truncated = expanded < len(g.vertices)
 	for _, v := range g.vertices {
 		if !v.described || !g.explainHolds(v) {
 			reach(v)
@@ -108,6 +118,7 @@ func (g *Graph) expand(v *vertex) int {
 		return 0
 	}
 	v.described, v.upstreams, v.witnesses = true, d.Upstreams, d.Witnesses
+	v.hasProcess, v.pinned, v.work = d.Session != 0, d.Pinned, d.Work
 	inSession, retained := g.dir.HeldBy(d.Session), d.Retained
 	if value := v.object.Value(); value != nil {
 		retained = slices.Concat(retained, value.Refs)
@@ -132,8 +143,8 @@ func (g *Graph) expand(v *vertex) int {
 	return len(inSession) + len(retained) + len(d.Related)
 }
 
-// hold adds an edge to an object, and returns the object's vertex. It returns nil if the object cannot lead to an
-// orphan.
+// hold adds an edge to an object, and returns the object's vertex. It returns nil if the object cannot lead to
+// work.
 func (g *Graph) hold(v *vertex, o *ownership.Object) *vertex {
 	if value := o.Value(); g.byObject[o] == nil && value != nil && len(value.Refs) == 0 && !g.node.MayLeadToWork(o) {
 		return nil
@@ -194,4 +205,15 @@ func (g *Graph) Settle(verdict Verdict) {
 			reach(v)
 		}
 	}
+}
+
+// closure returns each element once that start has or leads to.
+func closure[T comparable](start []T, next func(T) []T) (all []T) {
+	seen := make(map[T]bool)
+	for queue := slices.Clone(start); len(queue) > 0; queue = queue[1:] {
+		if x := queue[0]; !seen[x] {
+			seen[x], all, queue = true, append(all, x), append(queue, next(x)...)
+		}
+	}
+	return all
 }

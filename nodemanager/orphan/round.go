@@ -2,6 +2,7 @@ package orphan
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 
@@ -18,9 +19,11 @@ type Suspect struct {
 	Keeps []uint64
 	// Peers has a peer for each hold that the peer has on the object.
 	Peers []Peer
-	// Upstreams and Witnesses are as in Description.
+	// Upstreams, Witnesses, Pinned and Work are as in Description.
 	Upstreams []Peer
 	Witnesses []Peer
+	Pinned    bool
+	Work      uint64
 }
 
 // sameAs reports whether nothing has happened between two descriptions of a suspect that could have made it reachable.
@@ -29,12 +32,41 @@ func (s *Suspect) sameAs(later *Suspect) bool {
 		slices.Equal(s.Witnesses, later.Witnesses)
 }
 
+// unexplained returns the peers that have a say about a suspect of a node, and whose suspects do not account for it.
+func (s *Suspect) unexplained(node Peer, suspects map[place]*Suspect) []Peer {
+	return slices.DeleteFunc(slices.Concat(s.Peers, s.Upstreams, s.Witnesses), func(peer Peer) bool {
+		other := suspects[place{peer, s.Object}]
+		return other != nil && occurrences(s.Peers, peer) <= occurrences(other.Upstreams, node)
+	})
+}
+
 // Summary is the part of a node's graph in which other nodes have a say.
 type Summary struct {
 	// Suspects has the suspects that other nodes know, and the suspects that they keep.
 	Suspects []*Suspect
 	// Holders names the holders of some seeds that are reachable, by the ids of the seeds.
 	Holders map[string]string
+	// Seeds has the sorted ids of the objects about which the node was asked. The node that has asked sets it.
+	Seeds []string
+}
+
+// edges yields each suspect with the ids of the objects that it keeps.
+func (s Summary) edges() iter.Seq2[*Suspect, []string] {
+	return func(yield func(*Suspect, []string) bool) {
+		byStamp := make(map[uint64]string)
+		for _, suspect := range s.Suspects {
+			byStamp[suspect.Stamp] = suspect.Object
+		}
+		for _, suspect := range s.Suspects {
+			var keeps []string
+			for _, stamp := range suspect.Keeps {
+				keeps = append(keeps, byStamp[stamp])
+			}
+			if !yield(suspect, keeps) {
+				return
+			}
+		}
+	}
 }
 
 // holdersMax limits Summary.Holders, which only serves warnings.
@@ -43,22 +75,12 @@ const holdersMax = 100
 // Summarize returns a summary with at most suspectsMax suspects, and marks any further ones as reachable.
 func (g *Graph) Summarize(seeds []*ownership.Object, suspectsMax int) Summary {
 	var shared []*vertex
-	seen := make(map[*vertex]bool)
-	include := func(v *vertex) {
-		if v.root == nil && !seen[v] {
-			seen[v], shared = true, append(shared, v)
-		}
-	}
 	for _, v := range g.vertices {
-		if v.isShared() {
-			include(v)
+		if v.root == nil && v.isShared() {
+			shared = append(shared, v)
 		}
 	}
-	for i := 0; i < len(shared); i++ { //nolint:intrange // The list grows in the loop.
-		for _, kept := range shared[i].keeps {
-			include(kept)
-		}
-	}
+	shared = closure(shared, func(v *vertex) []*vertex { return suspectsAmong(v.keeps) })
 	for _, v := range shared[min(len(shared), suspectsMax):] {
 		reach(v)
 	}
@@ -76,6 +98,11 @@ func (g *Graph) Summarize(seeds []*ownership.Object, suspectsMax int) Summary {
 	return summary
 }
 
+// suspectsAmong returns the vertices that are not reachable.
+func suspectsAmong(vertices []*vertex) []*vertex {
+	return slices.DeleteFunc(slices.Clone(vertices), func(v *vertex) bool { return v.root != nil })
+}
+
 func (g *Graph) suspect(v *vertex) *Suspect {
 	s := &Suspect{
 		Object:    v.object.ID.String(),
@@ -83,6 +110,8 @@ func (g *Graph) suspect(v *vertex) *Suspect {
 		Peers:     v.peers,
 		Upstreams: v.upstreams,
 		Witnesses: v.witnesses,
+		Pinned:    v.pinned,
+		Work:      v.work,
 	}
 	for _, kept := range v.keeps {
 		if kept.root == nil {
@@ -133,8 +162,12 @@ type place struct {
 // One round proves nothing, because a ref may move from a node that has not answered to one that has. But if a suspect
 // has the same stamp in both rounds, then at any moment between the rounds it had no holds beyond those of the first
 // round. Such suspects therefore form a consistent snapshot.
-func Decide(first, second Round, self Peer) Verdict {
-	j := joined{keeps: make(map[string][]string), reached: make(map[string]string)}
+func Decide(first, second Round, self Peer) Verdict { return decide(first, second, self, nil) }
+
+// decide is Decide with further roots.
+func decide(first, second Round, self Peer, roots []root) Verdict {
+	j := newJoined()
+	j.roots = roots
 	before, after := first.suspects(), second.suspects()
 	j.add(second, after, func(at place) bool { return before[at] != nil && before[at].sameAs(after[at]) })
 	j.add(first, before, func(at place) bool { return before[at].sameAs(after[at]) })
@@ -170,27 +203,22 @@ type joined struct {
 	reached map[string]string // the holders of the reachable objects, or ""
 }
 
+func newJoined() *joined {
+	return &joined{keeps: make(map[string][]string), reached: make(map[string]string)}
+}
+
 type root struct{ object, holder string }
 
 // add enters the edges and the roots of one round.
 func (j *joined) add(r Round, suspects map[place]*Suspect, unchanged func(place) bool) {
 	for _, node := range slices.Sorted(maps.Keys(r)) {
-		byStamp := make(map[uint64]string)
-		for _, s := range r[node].Suspects {
-			byStamp[s.Stamp] = s.Object
-		}
-		for _, s := range r[node].Suspects {
-			for _, stamp := range s.Keeps {
-				j.keeps[s.Object] = append(j.keeps[s.Object], byStamp[stamp])
-			}
+		for s, keeps := range r[node].edges() {
+			j.keeps[s.Object] = append(j.keeps[s.Object], keeps...)
 			if !unchanged(place{node, s.Object}) {
 				j.roots = append(j.roots, root{object: s.Object})
 			}
-			for _, peer := range slices.Concat(s.Peers, s.Upstreams, s.Witnesses) {
-				if other := suspects[place{peer, s.Object}]; other == nil ||
-					occurrences(s.Peers, peer) > occurrences(other.Upstreams, node) {
-					j.roots = append(j.roots, root{s.Object, r[peer].Holders[s.Object]})
-				}
+			for _, peer := range s.unexplained(node, suspects) {
+				j.roots = append(j.roots, root{s.Object, r[peer].Holders[s.Object]})
 			}
 		}
 	}

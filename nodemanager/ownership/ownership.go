@@ -96,7 +96,7 @@ type overflow struct {
 	subs           []subscription
 	waiters        []any
 	successor      *Object // see Directory.MoveHolds
-	stamp          uint64  // see Suspect.Stamp; 0 if the object has got a hold since it was last a suspect
+	stamp          uint64  // see Directory.Stamp; 0 if the object has got a hold since it was last a suspect
 	watched        bool    // see Directory.Watch
 	watchedHolders bool    // see Directory.WatchHolders
 }
@@ -289,7 +289,17 @@ func (d *Directory) Retain(o *Object) {
 	o.internal++
 }
 
-// clearStamp must be called whenever the object gets a hold. Unreachable relies on it.
+// Stamp returns a number that is unique in the directory. It is new if the object has got a hold since the last call.
+func (d *Directory) Stamp(o *Object) uint64 {
+	m := o.ensureOverflow()
+	if m.stamp == 0 {
+		d.stamps++
+		m.stamp = d.stamps
+	}
+	return m.stamp
+}
+
+// clearStamp must be called whenever the object gets a hold. Package orphan relies on it.
 func (o *Object) clearStamp() {
 	if o.overflow != nil {
 		o.overflow.stamp = 0

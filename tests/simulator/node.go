@@ -124,7 +124,6 @@ func startNode(m *machine) *node {
 	must(err)
 	n.state = stateapi.New(stateapi.Config{Shutdown: drained, MayLeave: func(context.Context) error { return nil }})
 	n.manager.AttachState(n.state)
-	n.manager.FindActorCycles()
 	var ctx context.Context
 	ctx, n.stopHeartbeats = context.WithCancel(context.Background())
 	go n.sendHeartbeats(ctx, log)

@@ -11,8 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/transfer"
 )
 
-// LinkIDSize is the length of a link's id.
-const LinkIDSize = 16
+// linkIDSize is the length of a link's id.
+const linkIDSize = 16
 
 // transport is what carries a link: its channel, its client for values, its credit and its open queries.
 type transport struct {
@@ -55,7 +55,7 @@ func NewLink(node id.Node, j *kernel.Job) *kernel.Link {
 
 // newDialedLink returns a link that this node is about to open.
 func newDialedLink(node id.Node, address string, j *kernel.Job) *kernel.Link {
-	l, linkID := NewLink(node, j), make([]byte, LinkIDSize)
+	l, linkID := NewLink(node, j), make([]byte, linkIDSize)
 	_, _ = rand.Read(linkID) // Read never returns an error.
 	l.Identify(address, linkID)
 	return l

@@ -20,8 +20,10 @@ type summaryRequest struct {
 
 // Package orphan names nodes and objects by their ids in hexadecimal, and messages name them by their bytes.
 
-func (r summaryRequest) encode() *mobulav1.PeerRequest {
-	m := &mobulav1.SummarizeHolds{Path: encodeIDs(r.Path), Seeds: slices.Concat(encodeIDs(r.Seeds)...)}
+func (r summaryRequest) encode(idleActors bool) *mobulav1.PeerRequest {
+	m := &mobulav1.SummarizeHolds{
+		Path: encodeIDs(r.Path), Seeds: slices.Concat(encodeIDs(r.Seeds)...), IdleActors: idleActors,
+	}
 	return &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_SummarizeHolds{SummarizeHolds: m}}
 }
 
@@ -36,7 +38,7 @@ func encodeSummary(summary orphan.Summary) *mobulav1.HoldSummary {
 	m := &mobulav1.HoldSummary{Holders: summary.Holders}
 	for _, s := range summary.Suspects {
 		m.Suspects = append(m.Suspects, &mobulav1.Suspect{
-			ObjectId: encodeID(s.Object), Stamp: s.Stamp, Keeps: s.Keeps,
+			ObjectId: encodeID(s.Object), Stamp: s.Stamp, Keeps: s.Keeps, Pinned: s.Pinned, Work: s.Work,
 			Peers: encodeIDs(s.Peers), Upstreams: encodeIDs(s.Upstreams), Witnesses: encodeIDs(s.Witnesses),
 		})
 	}
@@ -53,6 +55,8 @@ func decodeSummary(m *mobulav1.HoldSummary) orphan.Summary {
 			Peers:     decodeIDs[orphan.Peer](s.GetPeers()),
 			Upstreams: decodeIDs[orphan.Peer](s.GetUpstreams()),
 			Witnesses: decodeIDs[orphan.Peer](s.GetWitnesses()),
+			Pinned:    s.GetPinned(),
+			Work:      s.GetWork(),
 		})
 	}
 	return summary

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/recovery"
 	"github.com/mobula-dev/mobula/nodemanager/execution"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/orphan"
@@ -26,73 +28,58 @@ const (
 	searchRoundsMax = 6
 )
 
-// orphanSearch asks other nodes whether they can reach the orphans of this node. It asks only the nodes that hold or
-// run what the orphans lead to, and uses only links that are open. So it needs neither the driver nor the control
-// plane.
+// unreachableSearch asks other nodes whether they can reach the orphans or the idle actors of this node. It asks only
+// the nodes that hold or run what that work leads to, and uses only links that are open. So it needs neither the driver
+// nor the control plane.
 //
-// Only onQuery and summarize need the lock.
-type orphanSearch struct {
+// A search for idle actors concerns one job. Its requests travel only over the links of that job, so each node knows
+// the job from the link. Where a parameter or a field for that job is nil, the search is for orphans.
+//
+// Only onQuery, summarize, lookUp and knowsHolds need the lock.
+type unreachableSearch struct {
 	*kernel.Shared
-	queries *kernel.QueryServer
-	peers   *peers.Links
-	orphans *execution.OrphanTable
+	queries        *kernel.QueryServer
+	orphans        *execution.OrphanTable
+	reclaimer      *execution.Reclaimer
+	peers          *peers.Links
+	ownerTransfers *recovery.OwnerTransfers
 }
 
 // inquiry is what one search has learned about the nodes that have a say.
 type inquiry struct {
+	self   orphan.Peer
+	job    *kernel.Job
 	paths  map[orphan.Peer][]orphan.Peer
 	seeds  map[orphan.Peer]map[string]bool
 	silent map[orphan.Peer]bool // the nodes that have failed to answer
 }
 
-// run searches whenever a sweep has questions, until the node closes.
-func (sr *orphanSearch) run() {
-	for {
-		select {
-		case <-sr.Ctx.Done():
-			return
-		case <-sr.orphans.Questions():
-			sr.search()
-		}
-	}
-}
-
-func (sr *orphanSearch) search() {
+func (sr *unreachableSearch) newInquiry(j *kernel.Job) *inquiry {
 	self := orphan.Peer(sr.ID.String())
-	in := &inquiry{
+	return &inquiry{
+		self:   self,
+		job:    j,
 		paths:  map[orphan.Peer][]orphan.Peer{self: nil},
 		seeds:  make(map[orphan.Peer]map[string]bool),
 		silent: make(map[orphan.Peer]bool),
-	}
-	var previous orphan.Round
-	for range searchRoundsMax {
-		round, complete := sr.collect(in, self)
-		verdict := orphan.Decide(round, round, self) // If this finds nothing, a second round finds nothing either.
-		if verdict.FindsAny() {
-			verdict = orphan.Decide(previous, round, self)
-			complete = complete && previous != nil && verdict.FindsAny()
-		}
-		stopped := false
-		sr.Loop.Locked(func() { stopped = sr.Loop.Closing() || sr.orphans.ApplyVerdict(verdict) })
-		if stopped || complete {
-			return
-		}
-		previous = round
 	}
 }
 
 // collect asks this node, and then each node that an answer names. complete says that every node has been asked about
 // all its objects.
-func (sr *orphanSearch) collect(in *inquiry, self orphan.Peer) (round orphan.Round, complete bool) {
+func (sr *unreachableSearch) collect(in *inquiry) (round orphan.Round, complete bool) {
 	round, complete = make(orphan.Round), true
-	asked := map[orphan.Peer]bool{self: true}
-	for nodes := []orphan.Peer{self}; len(nodes) > 0; {
+	asked := map[orphan.Peer]bool{in.self: true}
+	for nodes := []orphan.Peer{in.self}; len(nodes) > 0; {
 		summaries, errs := make([]orphan.Summary, len(nodes)), make([]error, len(nodes))
 		var asking sync.WaitGroup
 		for i, node := range nodes {
 			seeds := slices.Sorted(maps.Keys(in.seeds[node]))
 			request := summaryRequest{Path: in.paths[node], Seeds: seeds[:min(len(seeds), suspectsInSummary)]}
-			asking.Go(func() { summaries[i], errs[i] = sr.ask(sr.Ctx, request) })
+			asking.Go(func() {
+				summaries[i], errs[i] = sr.ask(sr.Ctx, in.job, request)
+				summaries[i].Seeds = request.Seeds
+			})
 		}
 		asking.Wait()
 		var next []orphan.Peer
@@ -131,27 +118,29 @@ func (in *inquiry) add(node, peer orphan.Peer, objects []string) bool {
 }
 
 // ask returns the summary of the node at the end of a request's path.
-func (sr *orphanSearch) ask(ctx context.Context, request summaryRequest) (summary orphan.Summary, err error) {
+func (sr *unreachableSearch) ask(
+	ctx context.Context, j *kernel.Job, request summaryRequest,
+) (summary orphan.Summary, err error) {
 	if len(request.Path) == 0 {
-		sr.Loop.Locked(func() { summary = sr.summarize(request.Seeds) })
-		return summary, nil
+		sr.Loop.Locked(func() { summary, err = sr.summarize(j, request.Seeds) })
+		return summary, err
 	}
-	l := sr.linkTo(request.Path[0])
+	l := sr.linkTo(request.Path[0], j)
 	if l == nil {
 		return summary, fmt.Errorf("there is no link to node %s", request.Path[0])
 	}
 	request.Path = request.Path[1:]
-	answer, err := sr.peers.Call(ctx, l, request.encode())
+	answer, err := sr.peers.Call(ctx, l, request.encode(j != nil))
 	return decodeSummary(answer.GetSummary()), err
 }
 
-// linkTo returns the newest open link of any job to a node, or nil.
-func (sr *orphanSearch) linkTo(peer orphan.Peer) (l *kernel.Link) {
+// linkTo returns the newest open link to a node, or nil. Unless j is nil, the link must be of that job.
+func (sr *unreachableSearch) linkTo(peer orphan.Peer, j *kernel.Job) (l *kernel.Link) {
 	node, err := id.Parse[id.Node](string(peer))
 	sr.Loop.Lock()
 	defer sr.Loop.Unlock()
 	for _, s := range sr.Loop.AllSessions() {
-		if err == nil && s.Link != nil && s.Link.Node == node && s.Link.Session == s &&
+		if err == nil && s.Link != nil && s.Link.Node == node && s.Link.Session == s && (j == nil || s.Link.Job == j) &&
 			(l == nil || s.ID > l.Session.ID) {
 			l = s.Link
 		}
@@ -159,21 +148,41 @@ func (sr *orphanSearch) linkTo(peer orphan.Peer) (l *kernel.Link) {
 	return l
 }
 
-func (sr *orphanSearch) summarize(ids []string) orphan.Summary {
-	var seeds []*ownership.Object
+func (sr *unreachableSearch) summarize(j *kernel.Job, ids []string) (orphan.Summary, error) {
+	seeds := sr.lookUp(ids)
+	if j == nil {
+		return sr.orphans.Graph(seeds).Summarize(seeds, suspectsInSummary), nil
+	}
+	if !sr.knowsHolds(j) {
+		return orphan.Summary{}, errors.New("the job has ended, or some objects await an owner")
+	}
+	summary, ok := sr.reclaimer.Graph(j, seeds).SummarizeIdle(seeds, suspectsInSummary)
+	if !ok {
+		return summary, errors.New("the job's actors have too many holds")
+	}
+	return summary, nil
+}
+
+// lookUp returns the objects that this node has among some ids.
+func (sr *unreachableSearch) lookUp(ids []string) (seeds []*ownership.Object) {
 	for _, text := range ids {
 		decoded, _ := hex.DecodeString(text) // An invalid id has the wrong length.
 		if oid, err := id.ObjectFromBytes(decoded); err == nil && sr.Dir.Lookup(oid) != nil {
 			seeds = append(seeds, sr.Dir.Lookup(oid))
 		}
 	}
-	return sr.orphans.Graph(seeds).Summarize(seeds, suspectsInSummary)
+	return seeds
 }
 
 // onQuery answers a peer's request for a summary later.
-func (sr *orphanSearch) onQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) {
+func (sr *unreachableSearch) onQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) {
+	m := q.GetPeer().GetSummarizeHolds()
+	var j *kernel.Job
+	if m.GetIdleActors() {
+		j = s.Link.Job
+	}
 	sr.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
-		summary, err := sr.ask(ctx, decodeSummaryRequest(q.GetPeer().GetSummarizeHolds()))
+		summary, err := sr.ask(ctx, j, decodeSummaryRequest(m))
 		if err == nil {
 			r.Peer = &mobulav1.PeerAnswer{Summary: encodeSummary(summary)}
 		}
