@@ -9,7 +9,7 @@
 //   - recovery takes over after the loss of a node or a link.
 //
 // The files port_*.go implement kernel.Cluster, and frames.go routes the frames of peers. The package itself has only
-// the searches that need all four packages.
+// the searches across nodes, such as the one for unreachable actors.
 //
 // # Invariants
 //

@@ -18,8 +18,8 @@ import (
 //
 // A node works in turns, as the real node does under its lock. In a turn it handles the frames of one read, or one
 // request of its client. It then releases the remote objects that are no longer needed. The methods find, hold,
-// release, requestFromOwner and adopt of turn model the methods of objects.Table and remoteobjects.Table that make the
-// same decisions.
+// release, requestFromOwner and adopt of turn model objects.Table.Find, and the methods hold, Release, RequestFromOwner
+// and AdoptResult of remoteobjects.Table.
 
 const (
 	modelNodes   = 3
@@ -275,7 +275,7 @@ func (t *turn) drop() {
 	}
 }
 
-// onlyOwnerHolds models remoteObjects.onReleased.
+// onlyOwnerHolds models remoteobjects.Lenders.OnReleased.
 func (t *turn) onlyOwnerHolds(o uint8) bool {
 	x := t.at(o)
 	if x.runsFor == 0 {

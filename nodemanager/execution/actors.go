@@ -44,25 +44,25 @@ type ActorTable struct {
 }
 
 // All yields every entry, including aliases, in no particular order.
-func (ab *ActorTable) All() iter.Seq2[id.Actor, *kernel.Actor] { return maps.All(ab.byID) }
+func (at *ActorTable) All() iter.Seq2[id.Actor, *kernel.Actor] { return maps.All(at.byID) }
 
 // Get returns the actor with that id or alias, or nil.
-func (ab *ActorTable) Get(key id.Actor) *kernel.Actor { return ab.byID[key] }
+func (at *ActorTable) Get(key id.Actor) *kernel.Actor { return at.byID[key] }
 
 // SortedIDs returns the keys of all entries in order.
-func (ab *ActorTable) SortedIDs() []id.Actor { return kernel.SortedIDs(ab.byID) }
+func (at *ActorTable) SortedIDs() []id.Actor { return kernel.SortedIDs(at.byID) }
 
 // Values yields the actor of every entry in no particular order. An actor with aliases is yielded more than once.
-func (ab *ActorTable) Values() iter.Seq[*kernel.Actor] { return maps.Values(ab.byID) }
+func (at *ActorTable) Values() iter.Seq[*kernel.Actor] { return maps.Values(at.byID) }
 
 // RecentlyDead returns a copy of the list of actors that have died, the newest last.
-func (ab *ActorTable) RecentlyDead() []*kernel.Actor { return append([]*kernel.Actor(nil), ab.dead...) }
+func (at *ActorTable) RecentlyDead() []*kernel.Actor { return append([]*kernel.Actor(nil), at.dead...) }
 
 // OfJob returns the actors of a job that this node owns or hosts, in the order of their ids.
-func (ab *ActorTable) OfJob(j *kernel.Job) []*lifecycle.Actor {
+func (at *ActorTable) OfJob(j *kernel.Job) []*lifecycle.Actor {
 	var actors []*lifecycle.Actor
-	for _, aid := range kernel.SortedIDs(ab.byID) {
-		if a := ab.byID[aid]; a.Job == j && a.ID == aid && !a.Remote() { // An entry with another id is an alias.
+	for _, aid := range kernel.SortedIDs(at.byID) {
+		if a := at.byID[aid]; a.Job == j && a.ID == aid && !a.Remote() { // An entry with another id is an alias.
 			actors = append(actors, &a.Actor)
 		}
 	}
@@ -70,16 +70,16 @@ func (ab *ActorTable) OfJob(j *kernel.Job) []*lifecycle.Actor {
 }
 
 // empty reports whether the table has no actors.
-func (ab *ActorTable) empty() bool { return len(ab.byID) == 0 }
+func (at *ActorTable) empty() bool { return len(at.byID) == 0 }
 
 // creations signals that an actor was created. It has one receiver, and needs no lock.
-func (ab *ActorTable) creations() <-chan struct{} { return ab.created }
+func (at *ActorTable) creations() <-chan struct{} { return at.created }
 
 // create adds an actor to the table and schedules its constructor.
-func (ab *ActorTable) create(t *kernel.Task) {
-	before := ab.byID[t.ID()]
+func (at *ActorTable) create(t *kernel.Task) {
+	before := at.byID[t.ID()]
 	if before != nil && before.State() != lifecycle.Dead && !before.Remote() {
-		ab.tasks.Fail(t, invalidSpec("a live actor has the same id as the task"))
+		at.tasks.Fail(t, invalidSpec("a live actor has the same id as the task"))
 		return
 	}
 	o := t.Template.Options
@@ -94,121 +94,121 @@ func (ab *ActorTable) create(t *kernel.Task) {
 	}
 	a.Init(&t.Task, a)
 	select {
-	case ab.created <- struct{}{}:
+	case at.created <- struct{}{}:
 	default:
 	}
 	if before != nil && before.Remote() {
-		ab.inheritAliases(before, a)
+		at.inheritAliases(before, a)
 	}
-	ab.templates.Retain(a.Template)
+	at.templates.Retain(a.Template)
 	if a.Namespace == "" {
 		a.Namespace = a.Job.Namespace
 	}
-	ab.byID[a.ID] = a
+	at.byID[a.ID] = a
 	if a.Detached() {
 		a.Retained = true
-		ab.Dir.Retain(a.Handle)
+		at.Dir.Retain(a.Handle)
 	}
 	if a.Movable() { // Even without a restart left, the actor is restarted if its node is drained.
-		ab.retainSpec(a, t)
+		at.retainSpec(a, t)
 	}
 	if a.Incarnation() > 1 {
-		prepareRestartHint(ab.Loop, a)
+		prepareRestartHint(at.Loop, a)
 	}
-	ab.Cluster.Actors.Added(a)
+	at.Cluster.Actors.Added(a)
 	switch {
 	case t.ForwardedHere(), t.HasRun(): // The actor's owner, or its previous owner, has recorded it.
-		ab.tasks.Schedule(t)
-	case a.Name != "", a.Detached() && ab.Config.Network != nil && !a.Job.Transient():
+		at.tasks.Schedule(t)
+	case a.Name != "", a.Detached() && at.Config.Network != nil && !a.Job.Transient():
 		// The record of a detached actor keeps its job open.
-		ab.claimName(a)
+		at.claimName(a)
 	default:
-		ab.RecordCreation(a, nil)
-		ab.tasks.Schedule(t)
-		ab.Cluster.Actors.Scheduled(a)
+		at.RecordCreation(a, nil)
+		at.tasks.Schedule(t)
+		at.Cluster.Actors.Scheduled(a)
 	}
 }
 
 // failBeforeStart adds an actor whose runtime environment cannot be set up, and fails its constructor. Its calls then
 // report that cause.
-func (ab *ActorTable) failBeforeStart(t *kernel.Task, e *mobulav1.ErrorValue) {
+func (at *ActorTable) failBeforeStart(t *kernel.Task, e *mobulav1.ErrorValue) {
 	t.Await() // The constructor must not be dispatched.
-	ab.create(t)
+	at.create(t)
 	if !t.Done() {
-		ab.tasks.Fail(t, e)
+		at.tasks.Fail(t, e)
 	}
 }
 
 // AddRemote creates the entry of an actor whose handle is borrowed. It does nothing for another handle, or for the
 // handle of an alias, whose release would not remove the entry.
-func (ab *ActorTable) AddRemote(aid id.Actor, handle *ownership.Object, class string) {
+func (at *ActorTable) AddRemote(aid id.Actor, handle *ownership.Object, class string) {
 	if b, ok := handle.Producer.(kernel.Borrowed); ok && handle.ID == aid.Object(0) {
-		ab.byID[aid] = kernel.NewRemoteActor(aid, b.Job(), handle, class)
+		at.byID[aid] = kernel.NewRemoteActor(aid, b.Job(), handle, class)
 	}
 }
 
 // call queues a call at its actor, or fails the call if the actor does not exist.
-func (ab *ActorTable) call(s *kernel.Session, t *kernel.Task, m *mobulav1.Submit) {
+func (at *ActorTable) call(s *kernel.Session, t *kernel.Task, m *mobulav1.Submit) {
 	aid, err := id.FromBytes[id.Actor](m.GetActorId())
 	if err != nil {
-		ab.tasks.Fail(t, invalidSpec(err.Error()))
+		at.tasks.Fail(t, invalidSpec(err.Error()))
 		return
 	}
 	if routesItsOwnCalls(s) {
-		ab.callFromPeer(ab.byID[aid], t, m)
+		at.callFromPeer(at.byID[aid], t, m)
 		return
 	}
 	a := reconnectionOf(s).queueCall(aid, t)
 	if a == nil {
 		var refusal *mobulav1.ErrorValue
-		if a, refusal = ab.callee(s, aid, t.Template.Frame.GetClass()); refusal != nil {
-			ab.tasks.Fail(t, refusal)
+		if a, refusal = at.callee(s, aid, t.Template.Frame.GetClass()); refusal != nil {
+			at.tasks.Fail(t, refusal)
 			return
 		}
 	}
-	if ab.Lifecycle.Call(&a.Actor, t.Caller(m), &t.Task, ab.Loop.Now()) {
-		ab.Dir.Retain(a.Handle) // A call holds the actor until the call has finished.
+	if at.Lifecycle.Call(&a.Actor, t.Caller(m), &t.Task, at.Loop.Now()) {
+		at.Dir.Retain(a.Handle) // A call holds the actor until the call has finished.
 	}
 	if a.Remote() {
-		ab.Cluster.Actors.CallQueued(a)
+		at.Cluster.Actors.CallQueued(a)
 	} else if a.Job != s.Job {
 		a.Handle.SharedAcrossJobs = true // The call grants access, as a lookup by name does.
 	}
-	ab.Loop.ApplyLifecycleEffects()
+	at.Loop.ApplyLifecycleEffects()
 }
 
 // callFromPeer queues a peer's call, or refuses it. The peer has checked that its client may call the actor.
-func (ab *ActorTable) callFromPeer(a *kernel.Actor, t *kernel.Task, m *mobulav1.Submit) {
+func (at *ActorTable) callFromPeer(a *kernel.Actor, t *kernel.Task, m *mobulav1.Submit) {
 	var callee *lifecycle.Actor
 	var earlier *lifecycle.Task
 	if a != nil && string(a.ID[:]) == string(m.GetActorId()) { // The peer must learn what an alias stands for.
 		callee, earlier = &a.Actor, a.EarlierAttempt(t, m)
 	}
-	if ab.Lifecycle.Routing().PeerCall(callee, t.Caller(m), &t.Task, earlier, m, ab.Loop.Now()) {
-		ab.Dir.Retain(a.Handle)
+	if at.Lifecycle.Routing().PeerCall(callee, t.Caller(m), &t.Task, earlier, m, at.Loop.Now()) {
+		at.Dir.Retain(a.Handle)
 		kernel.MarkShared(t.Template.Job, a.Job, t.Refs) // The call may outlast its job.
 	}
-	ab.Loop.ApplyLifecycleEffects()
+	at.Loop.ApplyLifecycleEffects()
 }
 
 // callee returns the record at which a client's call must be queued, or else the call's error. The id is enough,
 // because a handle may have travelled as plain bytes.
-func (ab *ActorTable) callee(s *kernel.Session, aid id.Actor, class string) (*kernel.Actor, *mobulav1.ErrorValue) {
-	a, handle := ab.byID[aid], ab.objects.Lookup(s, aid.Object(0))
+func (at *ActorTable) callee(s *kernel.Session, aid id.Actor, class string) (*kernel.Actor, *mobulav1.ErrorValue) {
+	a, handle := at.byID[aid], at.objects.Lookup(s, aid.Object(0))
 	switch {
 	case a == nil && handle != nil && !kernel.IsBorrowed(handle):
 		if v := handle.Value(); v != nil && v.Failed { // The actor was never added, because its options were refused.
 			return nil, NotCreated(aid, handle)
 		}
 		return nil, UnknownActor(aid)
-	case ab.Config.Network != nil || a == nil && handle != nil || a != nil && a.Remote():
+	case at.Config.Network != nil || a == nil && handle != nil || a != nil && a.Remote():
 		// A durable actor may await its restart.
 	case a == nil || !a.Handle.Live():
 		return nil, UnknownActor(aid)
 	default:
 		return a, nil
 	}
-	return ab.Cluster.Actors.Callee(s.Job, aid, handle, class), nil
+	return at.Cluster.Actors.Callee(s.Job, aid, handle, class), nil
 }
 
 // NotCreated returns the error of a call to an actor whose creation was refused.
@@ -233,89 +233,89 @@ func UnknownActor(aid id.Actor) *mobulav1.ErrorValue {
 }
 
 // releaseHandle drops the node's hold on a detached actor.
-func (ab *ActorTable) releaseHandle(a *kernel.Actor) {
+func (at *ActorTable) releaseHandle(a *kernel.Actor) {
 	if a.Retained {
 		a.Retained = false
-		ab.Dir.Drop(a.Handle)
+		at.Dir.Drop(a.Handle)
 	}
 }
 
 // OnCreated is called when an actor's constructor has returned in a worker.
-func (ab *ActorTable) OnCreated(a *kernel.Actor, w *kernel.Worker) {
-	a.LastWorker, w.Hosted = w, w.Hosting(ab.Shared, a.ID)
+func (at *ActorTable) OnCreated(a *kernel.Actor, w *kernel.Worker) {
+	a.LastWorker, w.Hosted = w, w.Hosting(at.Shared, a.ID)
 	a.Lane().Record = a
 	a.NoteAway(id.Node{})
-	ab.recordAlive(a)
+	at.recordAlive(a)
 }
 
 // Remove takes an actor out of the table, unless its id belongs to another actor by now.
-func (ab *ActorTable) Remove(aid id.Actor, a *kernel.Actor) {
-	if ab.byID[aid] == a {
-		delete(ab.byID, aid)
+func (at *ActorTable) Remove(aid id.Actor, a *kernel.Actor) {
+	if at.byID[aid] == a {
+		delete(at.byID, aid)
 	}
 }
 
 // HandleDropped is called when no handle of an actor and no call to it is left.
-func (ab *ActorTable) HandleDropped(a *kernel.Actor) {
+func (at *ActorTable) HandleDropped(a *kernel.Actor) {
 	switch {
 	case a == nil:
 		return
 	case a.Alias.Target != nil:
-		ab.Remove(a.ID, a.Alias.Target)
+		at.Remove(a.ID, a.Alias.Target)
 		a.LeaveAliases()
-		ab.Dir.Drop(a.Alias.Target.Handle)
+		at.Dir.Drop(a.Alias.Target.Handle)
 		return
 	case a.State() == lifecycle.Dead:
-		ab.Remove(a.ID, a)
+		at.Remove(a.ID, a)
 		return
 	}
-	ab.Lifecycle.Unreachable(&a.Actor, ab.Loop.Now())
-	ab.Loop.ApplyLifecycleEffects()
+	at.Lifecycle.Unreachable(&a.Actor, at.Loop.Now())
+	at.Loop.ApplyLifecycleEffects()
 }
 
 // End makes an actor permanently dead. If kill is set and the actor has a process to itself, that process is killed.
-func (ab *ActorTable) End(a *kernel.Actor, death *mobulav1.ErrorValue, kill bool) {
-	ab.Lifecycle.TerminateActor(&a.Actor, death, kill, ab.Loop.Now())
-	ab.Loop.ApplyLifecycleEffects()
+func (at *ActorTable) End(a *kernel.Actor, death *mobulav1.ErrorValue, kill bool) {
+	at.Lifecycle.TerminateActor(&a.Actor, death, kill, at.Loop.Now())
+	at.Loop.ApplyLifecycleEffects()
 }
 
 // OnDead frees what a permanently dead actor held, and reports its death.
-func (ab *ActorTable) OnDead(a *kernel.Actor, death *mobulav1.ErrorValue) {
+func (at *ActorTable) OnDead(a *kernel.Actor, death *mobulav1.ErrorValue) {
 	if a.Remote() {
 		return // The actor's owner reports its death.
 	}
 	if o := a.Creation.Object(); o.Value() == nil {
-		ab.objects.Resolve(o, objects.FailedValue(ab.tasks.encodeError(a.Creation,
+		at.objects.Resolve(o, objects.FailedValue(at.tasks.encodeError(a.Creation,
 			a.DeathError(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED))))
 	}
-	ab.reportDeath(a, death)
-	ab.dropCheckpoint(&a.Checkpoint.Next)
-	ab.DropSpec(a)
+	at.reportDeath(a, death)
+	at.dropCheckpoint(&a.Checkpoint.Next)
+	at.DropSpec(a)
 	if a.Unreachable() {
-		ab.Remove(a.ID, a)
+		at.Remove(a.ID, a)
 	}
-	ab.releaseHandle(a)
+	at.releaseHandle(a)
 }
 
 // Restart runs the constructor of an actor's next incarnation.
-func (ab *ActorTable) Restart(a *kernel.Actor) {
+func (at *ActorTable) Restart(a *kernel.Actor) {
 	if a.State() == lifecycle.Dead {
 		return
 	}
-	prepareRestartHint(ab.Loop, a)
+	prepareRestartHint(at.Loop, a)
 	a.NoteAway(id.Node{})
-	ab.Lifecycle.ScheduleRestart(&a.Actor, &ab.tasks.newRestart(a).Task, ab.Loop.Now())
+	at.Lifecycle.ScheduleRestart(&a.Actor, &at.tasks.newRestart(a).Task, at.Loop.Now())
 }
 
 // OnKillActor kills an actor, or passes the request on to the peer that owns or hosts the actor.
-func (ab *ActorTable) OnKillActor(s *kernel.Session, m *mobulav1.KillActor) error {
+func (at *ActorTable) OnKillActor(s *kernel.Session, m *mobulav1.KillActor) error {
 	aid, err := id.FromBytes[id.Actor](m.GetActorId())
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
-	a, handle := ab.byID[aid], ab.objects.Lookup(s, aid.Object(0))
+	a, handle := at.byID[aid], at.objects.Lookup(s, aid.Object(0))
 	if handle == nil && !s.ChecksAccessItself() && !m.GetFromHandle() {
-		ab.jobs.Warn(s.Job, fmt.Sprintf("actor %v was not killed, because this job has no handle of it; "+
+		at.jobs.Warn(s.Job, fmt.Sprintf("actor %v was not killed, because this job has no handle of it; "+
 			"get the actor by its name, or upgrade the client", aid))
 		return nil
 	}
@@ -323,8 +323,8 @@ func (ab *ActorTable) OnKillActor(s *kernel.Session, m *mobulav1.KillActor) erro
 		aid, handle, m.ActorId = a.ID, a.Handle, a.ID[:]
 	}
 	if !routesItsOwnCalls(s) {
-		if callee, _ := ab.callee(s, aid, ""); callee != nil && callee.Remote() {
-			if ab.Cluster.Actors.KillRemote(callee, m); !m.GetNoRestart() {
+		if callee, _ := at.callee(s, aid, ""); callee != nil && callee.Remote() {
+			if at.Cluster.Actors.KillRemote(callee, m); !m.GetNoRestart() {
 				return nil
 			}
 		} else if callee != nil { // The id may be another node's alias of this node's actor.
@@ -337,14 +337,14 @@ func (ab *ActorTable) OnKillActor(s *kernel.Session, m *mobulav1.KillActor) erro
 	if a != nil && !kernel.IsBorrowed(handle) {
 		a.NoteKill(!m.GetNoRestart())
 	}
-	if !ab.Cluster.Actors.KillUpstream(s, m, aid, handle) && a != nil && !a.Remote() {
-		ab.Kill(a, m)
+	if !at.Cluster.Actors.KillUpstream(s, m, aid, handle) && a != nil && !a.Remote() {
+		at.Kill(a, m)
 	}
 	return nil
 }
 
 // Kill kills the current incarnation of an actor that this node owns or hosts.
-func (ab *ActorTable) Kill(a *kernel.Actor, m *mobulav1.KillActor) {
+func (at *ActorTable) Kill(a *kernel.Actor, m *mobulav1.KillActor) {
 	if a.State() == lifecycle.Dead {
 		return
 	}
@@ -352,35 +352,35 @@ func (ab *ActorTable) Kill(a *kernel.Actor, m *mobulav1.KillActor) {
 		a.DelayKill()
 		return
 	}
-	ab.Lifecycle.KillActor(&a.Actor, a.Identity().Killed(), !m.GetNoRestart(), ab.Loop.Now())
-	ab.Loop.ApplyLifecycleEffects()
+	at.Lifecycle.KillActor(&a.Actor, a.Identity().Killed(), !m.GetNoRestart(), at.Loop.Now())
+	at.Loop.ApplyLifecycleEffects()
 }
 
 // DropFromWorker tells a worker to drop a dead actor, which cancels the contexts of the actor's running calls. If those
 // calls do not return in time, the worker gets no new work, and exits when its other work has finished.
-func (ab *ActorTable) DropFromWorker(a *kernel.Actor, e lifecycle.Effect) {
-	ab.Loop.SendAndSignal(kernel.WorkerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE,
+func (at *ActorTable) DropFromWorker(a *kernel.Actor, e lifecycle.Effect) {
+	at.Loop.SendAndSignal(kernel.WorkerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE,
 		&mobulav1.ActorGone{ActorId: a.ID[:]})
 	if !e.StillRunning {
 		return
 	}
 	time.AfterFunc(time.Duration(e.Delay), func() {
-		ab.Loop.Locked(func() {
-			ab.Lifecycle.LeftoverGraceExpired(e.Executor, e.Actor, e.LeftoverRuns, ab.Loop.Now())
-			ab.Loop.ApplyLifecycleEffects()
+		at.Loop.Locked(func() {
+			at.Lifecycle.LeftoverGraceExpired(e.Executor, e.Actor, e.LeftoverRuns, at.Loop.Now())
+			at.Loop.ApplyLifecycleEffects()
 		})
 	})
 }
 
 // DropSpec frees the constructor's spec of a dead actor, unless a replacement actor may need the spec.
-func (ab *ActorTable) DropSpec(a *kernel.Actor) {
+func (at *ActorTable) DropSpec(a *kernel.Actor) {
 	if a.Job.Lineage.RetainSpec(&a.Lineage.Actor, a.Reconstructible()) {
 		return
 	}
 	for _, r := range a.Spec.Refs {
-		ab.Dir.Drop(r)
+		at.Dir.Drop(r)
 	}
 	a.Spec.Raw, a.Spec.Refs = nil, nil
-	ab.dropCheckpoint(&a.Checkpoint.Saved)
-	ab.templates.Release(a.Template)
+	at.dropCheckpoint(&a.Checkpoint.Saved)
+	at.templates.Release(a.Template)
 }

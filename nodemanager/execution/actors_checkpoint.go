@@ -14,16 +14,16 @@ import (
 // constructor's next run, so it is pulled to whichever node that runs on.
 
 // OnCheckpoint receives an actor's checkpoint from its worker.
-func (ab *ActorTable) OnCheckpoint(s *kernel.Session, m *mobulav1.Checkpoint) error {
-	aid, o, err := ab.FindCheckpoint(s, m)
+func (at *ActorTable) OnCheckpoint(s *kernel.Session, m *mobulav1.Checkpoint) error {
+	aid, o, err := at.FindCheckpoint(s, m)
 	if err == nil {
-		ab.SaveCheckpoint(s, aid, o)
+		at.SaveCheckpoint(s, aid, o)
 	}
 	return err
 }
 
 // FindCheckpoint returns the actor and the object that a frame names. The object may be nil.
-func (ab *ActorTable) FindCheckpoint(s *kernel.Session, m *mobulav1.Checkpoint) (id.Actor, *ownership.Object, error) {
+func (at *ActorTable) FindCheckpoint(s *kernel.Session, m *mobulav1.Checkpoint) (id.Actor, *ownership.Object, error) {
 	aid, err := id.FromBytes[id.Actor](m.GetActorId())
 	if err != nil {
 		return aid, nil, &wire.ProtocolError{Reason: err.Error()}
@@ -32,59 +32,59 @@ func (ab *ActorTable) FindCheckpoint(s *kernel.Session, m *mobulav1.Checkpoint) 
 	if err != nil {
 		return aid, nil, &wire.ProtocolError{Reason: err.Error()}
 	}
-	return aid, ab.objects.Find(s, oid, true), nil
+	return aid, at.objects.Find(s, oid, true), nil
 }
 
 // SaveCheckpoint keeps a checkpoint from an actor's worker, or from the peer that hosts the actor.
-func (ab *ActorTable) SaveCheckpoint(s *kernel.Session, aid id.Actor, o *ownership.Object) {
-	a := ab.byID[aid]
+func (at *ActorTable) SaveCheckpoint(s *kernel.Session, aid id.Actor, o *ownership.Object) {
+	a := at.byID[aid]
 	if o == nil || o.Value() == nil || a == nil || !a.MayRestart() || a.State() == lifecycle.Dead {
 		return // The actor will never restart.
 	}
-	ab.Cluster.Actors.CheckpointSaved(s, a, o)
-	ab.Dir.Retain(o)
-	ab.pullCheckpoint(a, o)
+	at.Cluster.Actors.CheckpointSaved(s, a, o)
+	at.Dir.Retain(o)
+	at.pullCheckpoint(a, o)
 }
 
 // pullCheckpoint keeps a checkpoint once its bytes are on this node. It pulls one checkpoint at a time. Of the
 // checkpoints that are saved during a pull, it pulls only the latest.
-func (ab *ActorTable) pullCheckpoint(a *kernel.Actor, o *ownership.Object) {
+func (at *ActorTable) pullCheckpoint(a *kernel.Actor, o *ownership.Object) {
 	if a.Checkpoint.Pulling {
-		ab.dropCheckpoint(&a.Checkpoint.Next)
+		at.dropCheckpoint(&a.Checkpoint.Next)
 		a.Checkpoint.Next = o
 		return
 	}
 	a.Checkpoint.Pulling = true
 	then := func() {
 		a.Checkpoint.Pulling = false
-		ab.keepCheckpoint(a, o)
+		at.keepCheckpoint(a, o)
 		if newest := a.Checkpoint.Next; newest != nil {
 			a.Checkpoint.Next = nil
-			ab.pullCheckpoint(a, newest)
+			at.pullCheckpoint(a, newest)
 		}
 	}
-	if !ab.storage.Fetch(o, then) {
+	if !at.storage.Fetch(o, then) {
 		then()
 	}
 }
 
 // keepCheckpoint replaces an actor's previous checkpoint, unless the pull of the new one has failed.
-func (ab *ActorTable) keepCheckpoint(a *kernel.Actor, o *ownership.Object) {
+func (at *ActorTable) keepCheckpoint(a *kernel.Actor, o *ownership.Object) {
 	if a.State() == lifecycle.Dead || o.Value() == nil || o.Value().Failed ||
-		ab.Cluster.Objects.Source(o.ID).PullError != nil {
-		ab.Dir.Drop(o)
+		at.Cluster.Objects.Source(o.ID).PullError != nil {
+		at.Dir.Drop(o)
 		return
 	}
 	first := a.Checkpoint.Saved == nil
-	ab.dropCheckpoint(&a.Checkpoint.Saved)
+	at.dropCheckpoint(&a.Checkpoint.Saved)
 	a.Checkpoint.Saved = o
-	ab.Cluster.Actors.CheckpointKept(a, first)
+	at.Cluster.Actors.CheckpointKept(a, first)
 }
 
 // dropCheckpoint drops the hold on a checkpoint, if there is one, and clears the field.
-func (ab *ActorTable) dropCheckpoint(saved **ownership.Object) {
+func (at *ActorTable) dropCheckpoint(saved **ownership.Object) {
 	if *saved != nil {
-		ab.Dir.Drop(*saved)
+		at.Dir.Drop(*saved)
 		*saved = nil
 	}
 }
@@ -103,10 +103,10 @@ func RestartSpec(a *kernel.Actor) (spec []byte, refs []*ownership.Object, args u
 
 // retainSpec keeps the spec of the constructor t for restarts. If the actor ran on another node before, the spec may
 // contain a checkpoint. retainSpec then undoes RestartSpec: it moves the checkpoint out of the spec.
-func (ab *ActorTable) retainSpec(a *kernel.Actor, t *kernel.Task) {
+func (at *ActorTable) retainSpec(a *kernel.Actor, t *kernel.Task) {
 	a.Spec.Raw, a.Spec.Refs, a.Spec.Args = t.Raw, append([]*ownership.Object(nil), t.Refs...), t.Args
 	for _, r := range a.Spec.Refs {
-		ab.Dir.Retain(r)
+		at.Dir.Retain(r)
 	}
 	m := new(mobulav1.Submit)
 	if err := m.UnmarshalVT(a.Spec.Raw); err != nil {

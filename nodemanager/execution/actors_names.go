@@ -15,17 +15,17 @@ import (
 const NameRetry = 10 * time.Millisecond
 
 // ListNames answers with the living named actors of the cluster, ordered by namespace and name.
-func (ab *ActorTable) ListNames(
+func (at *ActorTable) ListNames(
 	ctx context.Context, s *kernel.Session, q *mobulav1.ListNamedActors, r *mobulav1.Reply,
 ) error {
-	if err := ab.recorder.Flush(ctx); err != nil {
+	if err := at.recorder.Flush(ctx); err != nil {
 		return err
 	}
 	prefix := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NAMES}
 	if !q.GetAllNamespaces() {
 		prefix.Namespace = s.Job.Namespace
 	}
-	return ab.recorder.List(ctx, prefix, nil, func(records []*mobulav1.Record) {
+	return at.recorder.List(ctx, prefix, nil, func(records []*mobulav1.Record) {
 		for _, record := range records {
 			if a := record.GetName(); a.GetActor().GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 				r.NamedActors = append(r.NamedActors,
@@ -37,8 +37,8 @@ func (ab *ActorTable) ListNames(
 
 // claimName records an actor, and so claims its name if it has one, before the constructor runs. If no answer comes in
 // time, the actor fails. Its death is recorded after its claim, so a late grant of the name is released again.
-func (ab *ActorTable) claimName(a *kernel.Actor) {
-	ab.claim(a, limitClaim(ab.Loop, a, ab.Limits.Claim, ab.recorder.TimeoutError), false)
+func (at *ActorTable) claimName(a *kernel.Actor) {
+	at.claim(a, limitClaim(at.Loop, a, at.Limits.Claim, at.recorder.TimeoutError), false)
 }
 
 // limitClaim starts the timer that fails an actor whose name is still undecided.
@@ -66,19 +66,19 @@ func holderUnreachableError(a *kernel.Actor) *mobulav1.ErrorValue {
 
 // claim sends one claim for a name. If an orphan of the job has the name, claim kills the orphan and tries again.
 // searched says that an earlier claim has looked for a holder.
-func (ab *ActorTable) claim(a *kernel.Actor, late *time.Timer, searched bool) {
-	ab.RecordCreation(a, func(r *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
+func (at *ActorTable) claim(a *kernel.Actor, late *time.Timer, searched bool) {
+	at.RecordCreation(a, func(r *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
 		holder, err := id.FromBytes[id.Actor](r.GetActorId())
 		if err != nil || r.GetCode() != mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS || holder == a.ID ||
 			a.Creation.Done() || a.Creation.Mark() != nil {
-			ab.onClaimAnswered(a, r, failed, late, searched)
+			at.onClaimAnswered(a, r, failed, late, searched)
 			return
 		}
-		ab.names.replaceOrphan(a.Job, holder, func(replaced bool) {
+		at.names.replaceOrphan(a.Job, holder, func(replaced bool) {
 			if replaced {
-				ab.claimAgain(a, late, searched)
+				at.claimAgain(a, late, searched)
 			} else {
-				ab.onClaimAnswered(a, r, failed, late, searched)
+				at.onClaimAnswered(a, r, failed, late, searched)
 			}
 		})
 	})
@@ -86,51 +86,51 @@ func (ab *ActorTable) claim(a *kernel.Actor, late *time.Timer, searched bool) {
 
 // onClaimAnswered handles the answer to a claim. If the name's holder is on another node, this node first gets a handle
 // of it. If the holder is dead or about to die, the name is claimed again after NameRetry.
-func (ab *ActorTable) onClaimAnswered(
+func (at *ActorTable) onClaimAnswered(
 	a *kernel.Actor, r *mobulav1.CommandResult, failed *mobulav1.ErrorValue, late *time.Timer, searched bool,
 ) {
 	decide := func() bool {
-		if !ab.Lifecycle.NameDecided(&a.Actor, ab.claimResult(a, r, failed), ab.Loop.Now()) {
+		if !at.Lifecycle.NameDecided(&a.Actor, at.claimResult(a, r, failed), at.Loop.Now()) {
 			return false
 		}
 		late.Stop()
-		ab.Loop.ApplyLifecycleEffects()
-		ab.Cluster.Actors.Scheduled(a)
+		at.Loop.ApplyLifecycleEffects()
+		at.Cluster.Actors.Scheduled(a)
 		return true
 	}
 	if decide() {
 		return
 	}
-	if ab.Config.Network == nil || len(r.GetActorId()) != id.TaskSize {
-		ab.claimAgain(a, late, searched)
+	if at.Config.Network == nil || len(r.GetActorId()) != id.TaskSize {
+		at.claimAgain(a, late, searched)
 		return
 	}
 	if !searched { // The holder's node may be lost, and then the search takes longer than a claim.
 		late.Stop()
-		late = limitClaim(ab.Loop, a, ab.Limits.Claim+LookupTimeout(ab.Shared),
+		late = limitClaim(at.Loop, a, at.Limits.Claim+LookupTimeout(at.Shared),
 			func() *mobulav1.ErrorValue { return holderUnreachableError(a) })
 	}
-	ab.resolver.findHolder(a.Job,
+	at.resolver.findHolder(a.Job,
 		&mobulav1.GetActor{Name: a.Name, Namespace: a.Namespace, ActorId: r.GetActorId()}, func() {
 			if !decide() {
-				ab.claimAgain(a, late, true)
+				at.claimAgain(a, late, true)
 			}
 		})
 }
 
 // claimAgain calls claim after NameRetry.
-func (ab *ActorTable) claimAgain(a *kernel.Actor, late *time.Timer, searched bool) {
+func (at *ActorTable) claimAgain(a *kernel.Actor, late *time.Timer, searched bool) {
 	time.AfterFunc(NameRetry, func() {
-		ab.Loop.Locked(func() {
-			if !ab.Loop.Closing() && !a.Creation.Done() {
-				ab.claim(a, late, searched)
+		at.Loop.Locked(func() {
+			if !at.Loop.Closing() && !a.Creation.Done() {
+				at.claim(a, late, searched)
 			}
 		})
 	})
 }
 
 // claimResult translates the control plane's answer to a claim for the lifecycle machine.
-func (ab *ActorTable) claimResult(
+func (at *ActorTable) claimResult(
 	a *kernel.Actor, r *mobulav1.CommandResult, failed *mobulav1.ErrorValue,
 ) lifecycle.NameClaim {
 	taken := r.GetCode() == mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS
@@ -138,22 +138,22 @@ func (ab *ActorTable) claimResult(
 	case failed != nil:
 		return lifecycle.NameClaim{Error: failed}
 	case taken:
-		return lifecycle.NameClaim{Error: nameTakenError(a), Taken: true, Holder: ab.nameHolder(r.GetActorId())}
+		return lifecycle.NameClaim{Error: nameTakenError(a), Taken: true, Holder: at.nameHolder(r.GetActorId())}
 	case r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK:
 		return lifecycle.NameClaim{Error: invalidSpec(r.GetMessage())}
 	default:
-		return lifecycle.NameClaim{Taken: r.GetExisted(), Holder: ab.nameHolder(r.GetActorId())}
+		return lifecycle.NameClaim{Taken: r.GetExisted(), Holder: at.nameHolder(r.GetActorId())}
 	}
 }
 
 // nameHolder returns the actor that has a name. It returns nil if that actor is dead or about to die, which the control
 // plane learns soon. It also returns nil if the actor must be looked up first.
-func (ab *ActorTable) nameHolder(actorID []byte) *lifecycle.Actor {
+func (at *ActorTable) nameHolder(actorID []byte) *lifecycle.Actor {
 	aid, err := id.FromBytes[id.Actor](actorID)
 	if err != nil {
 		return nil
 	}
-	a := ab.byID[aid]
+	a := at.byID[aid]
 	if a == nil || isEnding(a) || a.LacksClass() {
 		return nil
 	}

@@ -48,44 +48,44 @@ const (
 const groupBytesMax = 720 << 10 // limits.md: groupBytes
 
 // OnQuery handles a query about groups. If answered is true, the caller must not send r.
-func (pg *GroupTable) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) (answered bool) {
+func (gt *GroupTable) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1.Reply) (answered bool) {
 	if s.Link != nil {
 		r.Error = kernel.BadRequest("a node does not ask its peers about placement groups")
 		return false
 	}
-	if pg.Cluster.Placement.GroupQuery(s, q, r) {
+	if gt.Cluster.Placement.GroupQuery(s, q, r) {
 		return true
 	}
 	switch k := q.GetKind().(type) {
 	case *mobulav1.Query_CreatePlacementGroup:
 		var p *kernel.Group
-		if p, r.Error = pg.Add(s, k.CreatePlacementGroup); p != nil {
-			pg.ReserveAll(p)
+		if p, r.Error = gt.Add(s, k.CreatePlacementGroup); p != nil {
+			gt.ReserveAll(p)
 		}
 	case *mobulav1.Query_RemovePlacementGroup:
 		if len(k.RemovePlacementGroup.GetPlacementGroupId()) != 16 {
 			r.Error = kernel.BadRequest("the id of a placement group has 16 bytes")
-		} else if p := pg.byID[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]; p != nil {
-			pg.Remove(p)
+		} else if p := gt.byID[[16]byte(k.RemovePlacementGroup.GetPlacementGroupId())]; p != nil {
+			gt.Remove(p)
 		}
 	case *mobulav1.Query_ListPlacementGroups:
-		pg.list(s, k.ListPlacementGroups, r)
+		gt.list(s, k.ListPlacementGroups, r)
 	}
 	return false
 }
 
 // Add adds a new pending group, or returns why the request is invalid. The caller must have its bundles reserved.
-func (pg *GroupTable) Add(s *kernel.Session, q *mobulav1.CreatePlacementGroup) (*kernel.Group, *mobulav1.ErrorValue) {
-	if reason := pg.validate(s, q); reason != "" {
+func (gt *GroupTable) Add(s *kernel.Session, q *mobulav1.CreatePlacementGroup) (*kernel.Group, *mobulav1.ErrorValue) {
+	if reason := gt.validate(s, q); reason != "" {
 		return nil, kernel.BadRequest(reason)
 	}
-	kernel.SweepResources(pg.Shared)
-	if _, err := pg.TotalShape(q.GetBundles()); err != nil {
+	kernel.SweepResources(gt.Shared)
+	if _, err := gt.TotalShape(q.GetBundles()); err != nil {
 		return nil, kernel.BadRequest(fmt.Sprintf("placement group: %v", err))
 	}
 	p := &kernel.Group{
-		ID: [16]byte(q.GetPlacementGroupId()), Job: s.Job, Detached: q.GetDetached(), Created: pg.Loop.Now(),
-		OutlivesDriver: s.Worker != nil && pg.tasks.runsForDetached(s.Worker),
+		ID: [16]byte(q.GetPlacementGroupId()), Job: s.Job, Detached: q.GetDetached(), Created: gt.Loop.Now(),
+		OutlivesDriver: s.Worker != nil && gt.tasks.runsForDetached(s.Worker),
 	}
 	p.Info = &mobulav1.PlacementGroupInfo{
 		PlacementGroupId: p.ID[:], Name: q.GetName(), Strategy: q.GetStrategy(), Bundles: q.GetBundles(),
@@ -94,19 +94,19 @@ func (pg *GroupTable) Add(s *kernel.Session, q *mobulav1.CreatePlacementGroup) (
 	if groupEndsWith(p, s.Job) {
 		p.Sched = s.Job.Sched
 	}
-	p.SetCreatedByActor(pg.tasks.noteGroup(s.Worker, p))
-	pg.byID[p.ID] = p
+	p.SetCreatedByActor(gt.tasks.noteGroup(s.Worker, p))
+	gt.byID[p.ID] = p
 	return p, nil
 }
 
 // AddRecorded adds a group that another node, or an earlier epoch of this one, has created.
-func (pg *GroupTable) AddRecorded(p *kernel.Group) { pg.byID[p.ID] = p }
+func (gt *GroupTable) AddRecorded(p *kernel.Group) { gt.byID[p.ID] = p }
 
 // Get returns this node's state of a group, or nil.
-func (pg *GroupTable) Get(group [16]byte) *kernel.Group { return pg.byID[group] }
+func (gt *GroupTable) Get(group [16]byte) *kernel.Group { return gt.byID[group] }
 
 // Values yields all groups, including removed ones, in no particular order.
-func (pg *GroupTable) Values() iter.Seq[*kernel.Group] { return maps.Values(pg.byID) }
+func (gt *GroupTable) Values() iter.Seq[*kernel.Group] { return maps.Values(gt.byID) }
 
 // groupEndsWith reports whether the end of a job on this node removes a group. A remote job may leave this node and
 // continue on others.
@@ -115,16 +115,16 @@ func groupEndsWith(p *kernel.Group, j *kernel.Job) bool {
 }
 
 // validate returns the reason why a request for a group is invalid, or "".
-func (pg *GroupTable) validate(s *kernel.Session, q *mobulav1.CreatePlacementGroup) string {
+func (gt *GroupTable) validate(s *kernel.Session, q *mobulav1.CreatePlacementGroup) string {
 	own := 0
-	for _, p := range pg.byID {
+	for _, p := range gt.byID {
 		if p.Removed {
 			continue
 		}
 		if p.Job == s.Job {
 			own++
 		}
-		if pg.Config.Network == nil && q.GetName() != "" && p.Info.GetName() == q.GetName() &&
+		if gt.Config.Network == nil && q.GetName() != "" && p.Info.GetName() == q.GetName() &&
 			p.Job.Namespace == s.Job.Namespace {
 			return groupNameTaken(q.GetName(), s.Job.Namespace)
 		}
@@ -134,7 +134,7 @@ func (pg *GroupTable) validate(s *kernel.Session, q *mobulav1.CreatePlacementGro
 		return "the job has ended"
 	case len(q.GetPlacementGroupId()) != 16:
 		return fmt.Sprintf("the id of a placement group has 16 bytes, not %d", len(q.GetPlacementGroupId()))
-	case pg.byID[[16]byte(q.GetPlacementGroupId())] != nil:
+	case gt.byID[[16]byte(q.GetPlacementGroupId())] != nil:
 		return "the placement group already exists"
 	case len(q.GetBundles()) == 0 || len(q.GetBundles()) > bundlesMax:
 		return fmt.Sprintf("a placement group has 1 to %d bundles, not %d", bundlesMax, len(q.GetBundles()))
@@ -145,8 +145,8 @@ func (pg *GroupTable) validate(s *kernel.Session, q *mobulav1.CreatePlacementGro
 		)
 	case own >= placementsMax:
 		return fmt.Sprintf("the job already has %d placement groups, which is the limit", own)
-	case len(q.GetName()) > pg.Limits.Name:
-		return fmt.Sprintf("name is longer than %d bytes", pg.Limits.Name)
+	case len(q.GetName()) > gt.Limits.Name:
+		return fmt.Sprintf("name is longer than %d bytes", gt.Limits.Name)
 	case q.GetStrategy() < 1 ||
 		q.GetStrategy() > mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD:
 		return fmt.Sprintf("placement strategy %d is not known", q.GetStrategy())
@@ -155,21 +155,21 @@ func (pg *GroupTable) validate(s *kernel.Session, q *mobulav1.CreatePlacementGro
 }
 
 // Remove removes a group on this node, and through its record on all others.
-func (pg *GroupTable) Remove(p *kernel.Group) {
+func (gt *GroupTable) Remove(p *kernel.Group) {
 	if !p.Removed {
-		pg.Cluster.Placement.GroupRemoved(p)
+		gt.Cluster.Placement.GroupRemoved(p)
 	}
-	pg.Stop(p)
+	gt.Stop(p)
 }
 
 // Discard stops and forgets a group that the control plane has not recorded.
-func (pg *GroupTable) Discard(p *kernel.Group) {
-	pg.Stop(p)
-	delete(pg.byID, p.ID)
+func (gt *GroupTable) Discard(p *kernel.Group) {
+	gt.Stop(p)
+	delete(gt.byID, p.ID)
 }
 
 // Stop stops the tasks and actors that this node has in a group, and frees the group's resources on this node.
-func (pg *GroupTable) Stop(p *kernel.Group) {
+func (gt *GroupTable) Stop(p *kernel.Group) {
 	if p.Removed {
 		return
 	}
@@ -178,53 +178,53 @@ func (pg *GroupTable) Stop(p *kernel.Group) {
 	gone := groupRemovedError(p)
 	refused := proto.CloneOf(gone)
 	refused.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-	for _, j := range pg.jobs.All() {
+	for _, j := range gt.jobs.All() {
 		for _, t := range j.Templates.ByKey {
 			if t.Group == p {
 				t.Refuse(refused)
 			}
 		}
 	}
-	for _, aid := range pg.actors.SortedIDs() {
-		if a := pg.actors.Get(aid); a.Template.Group == p {
+	for _, aid := range gt.actors.SortedIDs() {
+		if a := gt.actors.Get(aid); a.Template.Group == p {
 			death := gone
 			if a.State() != lifecycle.Creating {
 				// The actor had already started.
 				death = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Message: gone.GetMessage()}
 			}
-			pg.actors.End(a, death, true)
+			gt.actors.End(a, death, true)
 		}
 	}
-	for _, t := range pg.tasksIn(p) {
+	for _, t := range gt.tasksIn(p) {
 		w := t.Worker()
-		pg.tasks.stop(t, gone, w == nil || w.Isolated) // A shared process may have work from outside the group.
+		gt.tasks.stop(t, gone, w == nil || w.Isolated) // A shared process may have work from outside the group.
 	}
-	pg.freeBundles(p)
+	gt.freeBundles(p)
 	switch {
 	case p.Detached && !p.ManagedElsewhere:
-		pg.keepRemoved(p)
-	case pg.jobs.Get(p.Job.ID) != p.Job: // Otherwise it is listed until its job ends.
-		delete(pg.byID, p.ID)
+		gt.keepRemoved(p)
+	case gt.jobs.Get(p.Job.ID) != p.Job: // Otherwise it is listed until its job ends.
+		delete(gt.byID, p.ID)
 	}
 }
 
 // keepRemoved keeps a removed detached group for listings. No job's end deletes such a group, so only the last
 // kernel.ExitsMax are kept.
-func (pg *GroupTable) keepRemoved(p *kernel.Group) {
-	if pg.removedDetached = append(pg.removedDetached, p); len(pg.removedDetached) > kernel.ExitsMax {
-		oldest := pg.removedDetached[0]
-		pg.removedDetached = kernel.Without(pg.removedDetached, oldest)
-		if pg.byID[oldest.ID] == oldest {
-			delete(pg.byID, oldest.ID)
+func (gt *GroupTable) keepRemoved(p *kernel.Group) {
+	if gt.removedDetached = append(gt.removedDetached, p); len(gt.removedDetached) > kernel.ExitsMax {
+		oldest := gt.removedDetached[0]
+		gt.removedDetached = kernel.Without(gt.removedDetached, oldest)
+		if gt.byID[oldest.ID] == oldest {
+			delete(gt.byID, oldest.ID)
 		}
 	}
 }
 
 // tasksIn returns the unfinished tasks of a group, in the order of their ids.
-func (pg *GroupTable) tasksIn(p *kernel.Group) []*kernel.Task {
+func (gt *GroupTable) tasksIn(p *kernel.Group) []*kernel.Task {
 	var tasks []*kernel.Task
-	for _, j := range pg.jobs.All() {
-		tasks = append(tasks, pg.jobs.Unfinished(j, func(c *scheduler.Class) bool {
+	for _, j := range gt.jobs.All() {
+		tasks = append(tasks, gt.jobs.Unfinished(j, func(c *scheduler.Class) bool {
 			t := j.Templates.ByNumber[uint32(c.Spec().Function)]
 			return t != nil && t.Group == p && c.Spec().Env != kernel.GroupEnv
 		})...)
@@ -234,13 +234,13 @@ func (pg *GroupTable) tasksIn(p *kernel.Group) []*kernel.Task {
 }
 
 // RemoveAllOf removes the groups that end with a job, and forgets the job's removed groups.
-func (pg *GroupTable) RemoveAllOf(j *kernel.Job) {
-	for _, p := range pg.byID {
+func (gt *GroupTable) RemoveAllOf(j *kernel.Job) {
+	for _, p := range gt.byID {
 		if groupEndsWith(p, j) {
-			pg.Remove(p)
+			gt.Remove(p)
 		}
 		if p.Job == j && p.Removed && !p.Detached {
-			delete(pg.byID, p.ID)
+			delete(gt.byID, p.ID)
 		}
 	}
 }
@@ -248,23 +248,23 @@ func (pg *GroupTable) RemoveAllOf(j *kernel.Job) {
 // RemoveWithDriver removes the groups of a job whose driver has exited, while detached actors may keep the job open. A
 // group stays if an actor that outlives the driver runs in it. The control plane decides about the groups that other
 // nodes have a part in.
-func (pg *GroupTable) RemoveWithDriver(j *kernel.Job) {
+func (gt *GroupTable) RemoveWithDriver(j *kernel.Job) {
 	used := make(map[*kernel.Group]bool)
-	for a := range pg.actors.Values() {
+	for a := range gt.actors.Values() {
 		if a.OutlivesDriver() && a.State() != lifecycle.Dead {
 			used[a.Template.Group] = true
 		}
 	}
-	for _, p := range pg.byID {
-		if p.Job == j && p.IsOnlyAt(pg.ID) && p.StopsWithDriver() && !used[p] {
-			pg.Remove(p)
+	for _, p := range gt.byID {
+		if p.Job == j && p.IsOnlyAt(gt.ID) && p.StopsWithDriver() && !used[p] {
+			gt.Remove(p)
 		}
 	}
 }
 
 // needDriver reports whether a job has groups that are removed when its driver exits.
-func (pg *GroupTable) needDriver(j *kernel.Job) bool {
-	for _, p := range pg.byID {
+func (gt *GroupTable) needDriver(j *kernel.Job) bool {
+	for _, p := range gt.byID {
 		if p.Job == j && !p.Removed && p.StopsWithDriver() {
 			return true
 		}

@@ -14,14 +14,14 @@ import (
 )
 
 // list adds the matching groups to the reply, and sorts the reply by id.
-func (pg *GroupTable) list(s *kernel.Session, q *mobulav1.ListPlacementGroups, r *mobulav1.Reply) {
-	for _, p := range pg.byID {
+func (gt *GroupTable) list(s *kernel.Session, q *mobulav1.ListPlacementGroups, r *mobulav1.Reply) {
+	for _, p := range gt.byID {
 		found := len(q.GetPlacementGroupId()) == 0 && p.Visible(s.Job) ||
 			string(q.GetPlacementGroupId()) == string(p.ID[:])
 		if !found || q.GetName() != "" && p.Info.GetName() != q.GetName() {
 			continue
 		}
-		r.PlacementGroups = append(r.PlacementGroups, pg.Info(p))
+		r.PlacementGroups = append(r.PlacementGroups, gt.Info(p))
 	}
 	slices.SortFunc(r.PlacementGroups, func(a, b *mobulav1.PlacementGroupInfo) int {
 		return cmp.Compare(string(a.GetPlacementGroupId()), string(b.GetPlacementGroupId()))
@@ -29,16 +29,16 @@ func (pg *GroupTable) list(s *kernel.Session, q *mobulav1.ListPlacementGroups, r
 }
 
 // Info returns a copy of a group's description. For a pending group it includes the reason.
-func (pg *GroupTable) Info(p *kernel.Group) *mobulav1.PlacementGroupInfo {
+func (gt *GroupTable) Info(p *kernel.Group) *mobulav1.PlacementGroupInfo {
 	info := proto.CloneOf(p.Info)
 	if info.GetState() == mobulav1.PlacementGroupInfo_STATE_PENDING {
-		info.Reason = pg.WhyPending(p)
+		info.Reason = gt.WhyPending(p)
 	}
 	return info
 }
 
 // WhyPending says in words what a pending group waits for.
-func (pg *GroupTable) WhyPending(p *kernel.Group) string {
+func (gt *GroupTable) WhyPending(p *kernel.Group) string {
 	if p.ManagedElsewhere {
 		return p.Info.GetReason()
 	}
@@ -51,14 +51,14 @@ func (pg *GroupTable) WhyPending(p *kernel.Group) string {
 	if unmet := request.Class.Spec().UnmetConstraint; unmet != "" {
 		return unmet
 	}
-	if short, never := pg.Sched.Reason(request); never {
+	if short, never := gt.Sched.Reason(request); never {
 		return "the group can never fit on this node: " + short.String()
 	}
 	var short []string
-	for _, s := range pg.Sched.Explain(request, pg.Loop.Now()).Short {
+	for _, s := range gt.Sched.Explain(request, gt.Loop.Now()).Short {
 		short = append(short, s.String())
 	}
-	if ahead := DescribeAhead(request.Class, request.Class.Standby(pg.Sched, pg.Loop.Now()).Ahead); ahead != "" {
+	if ahead := DescribeAhead(request.Class, request.Class.Standby(gt.Sched, gt.Loop.Now()).Ahead); ahead != "" {
 		short = append(short, ahead)
 	}
 	return strings.Join(short, "; ")

@@ -11,16 +11,16 @@ import (
 )
 
 // locate sets where the tasks of a template run in their placement group. It returns an error if they cannot run.
-func (pg *GroupTable) locate(
+func (gt *GroupTable) locate(
 	t *kernel.Template, spec *scheduler.Spec, g *mobulav1.SchedulingStrategy_PlacementGroup,
 ) *mobulav1.ErrorValue {
 	group, bundle := g.GetPlacementGroupId(), int(g.GetBundleIndex())
 	if len(group) != 16 {
 		return kernel.BadRequest("the id of a placement group has 16 bytes")
 	}
-	p, searching := pg.byID[[16]byte(group)], false
+	p, searching := gt.byID[[16]byte(group)], false
 	if p == nil {
-		p, searching = pg.Cluster.Placement.FindGroup(t, [16]byte(group))
+		p, searching = gt.Cluster.Placement.FindGroup(t, [16]byte(group))
 	}
 	switch t.Group = p; {
 	case searching:
@@ -37,8 +37,8 @@ func (pg *GroupTable) locate(
 		return kernel.BadRequest(fmt.Sprintf("%s: the placement group %x has %d bundles, so there is no bundle %d",
 			t.Name, p.ID, len(p.Info.GetBundles()), bundle))
 	case p.Plan != nil || p.ManagedElsewhere:
-		return pg.Cluster.Placement.RouteInGroup(t, spec, p, bundle)
-	case !Selects(t, pg.Labels):
+		return gt.Cluster.Placement.RouteInGroup(t, spec, p, bundle)
+	case !Selects(t, gt.Labels):
 		return SelectsNoBundle(t)
 	default:
 		spec.Pool, spec.Bundle = p.Pool, bundle

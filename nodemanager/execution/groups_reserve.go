@@ -20,21 +20,21 @@ type groupShare struct {
 }
 
 // TotalShape returns the sum of the resources of the bundles.
-func (pg *GroupTable) TotalShape(bundles []*mobulav1.Bundle) (*resource.Shape, error) {
-	pool, err := pg.PoolOf(bundles)
+func (gt *GroupTable) TotalShape(bundles []*mobulav1.Bundle) (*resource.Shape, error) {
+	pool, err := gt.PoolOf(bundles)
 	if err != nil {
 		return nil, err
 	}
-	return pg.Resources.Shape(pool.Total())
+	return gt.Resources.Shape(pool.Total())
 }
 
 // PoolOf returns a pool that has the resources of the bundles.
-func (pg *GroupTable) PoolOf(bundles []*mobulav1.Bundle) (*resource.Pool, error) {
+func (gt *GroupTable) PoolOf(bundles []*mobulav1.Bundle) (*resource.Pool, error) {
 	requests := make([]resource.Request, 0, len(bundles))
 	for _, b := range bundles {
 		requests = append(requests, requestOf(b.GetResources()))
 	}
-	return pg.Resources.NewPool(requests)
+	return gt.Resources.NewPool(requests)
 }
 
 // requestOf converts amounts by resource name into a request.
@@ -57,18 +57,18 @@ func requestOf(units map[string]int64) resource.Request {
 
 // FitsHere reports whether the strategy allows all bundles of a group on one node, and this node matches their
 // selectors and has room for them now.
-func (pg *GroupTable) FitsHere(p *kernel.Group) bool {
+func (gt *GroupTable) FitsHere(p *kernel.Group) bool {
 	strategy, bundles := p.Info.GetStrategy(), p.Info.GetBundles()
 	apart := strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_SPREAD ||
 		strategy == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD
-	total, err := pg.TotalShape(bundles)
-	return err == nil && (len(bundles) == 1 || !apart) && unmetSelector(pg.Labels, bundles) == "" &&
-		pg.Sched.Ledger().Fits(total)
+	total, err := gt.TotalShape(bundles)
+	return err == nil && (len(bundles) == 1 || !apart) && unmetSelector(gt.Labels, bundles) == "" &&
+		gt.Sched.Ledger().Fits(total)
 }
 
 // ReserveAll asks the scheduler for all bundles of a group, on a node without peers. The request waits for as long as
 // it takes.
-func (pg *GroupTable) ReserveAll(p *kernel.Group) {
+func (gt *GroupTable) ReserveAll(p *kernel.Group) {
 	unmet, bundles := "", p.Info.GetBundles()
 	if p.Info.GetStrategy() == mobulav1.PlacementGroupStrategy_PLACEMENT_GROUP_STRATEGY_STRICT_SPREAD &&
 		len(bundles) > 1 {
@@ -76,9 +76,9 @@ func (pg *GroupTable) ReserveAll(p *kernel.Group) {
 	}
 	p.Reservation = &kernel.Reservation{Group: p}
 	// Only a recorded group can fail, because Add has checked the bundles of a new one.
-	if err := pg.reserve(p.Reservation, bundles, unmet); err != nil {
-		pg.Log.Warn("cannot reserve a detached placement group again", "error", err)
-		pg.Remove(p)
+	if err := gt.reserve(p.Reservation, bundles, unmet); err != nil {
+		gt.Log.Warn("cannot reserve a detached placement group again", "error", err)
+		gt.Remove(p)
 		return
 	}
 	p.Pool = p.Reservation.Pool
@@ -90,63 +90,63 @@ const notReserved = "the resources did not become free in time"
 // ReserveFor asks the scheduler for the bundles with these indexes. In a later event, answer gets "" or the reason why
 // they are not reserved. It is not called after Unreserve. The bundles wait for Limits.Reserve, and up to waitNs
 // while running tasks will make room for them.
-func (pg *GroupTable) ReserveFor(p *kernel.Group, indexes []uint32, waitNs int64, answer func(refusal string)) {
+func (gt *GroupTable) ReserveFor(p *kernel.Group, indexes []uint32, waitNs int64, answer func(refusal string)) {
 	bundles := slices.Repeat([]*mobulav1.Bundle{{}}, len(p.Info.GetBundles())) // The bundles of other nodes are empty.
 	for _, i := range indexes {
 		bundles[i] = p.Info.GetBundles()[i]
 	}
-	kernel.SweepResources(pg.Shared)
+	kernel.SweepResources(gt.Shared)
 	x := &kernel.Reservation{Group: p, Bundles: indexes, Answer: answer}
-	deadline := pg.Loop.Now() + waitNs
+	deadline := gt.Loop.Now() + waitNs
 	p.Reservation = x
-	err := pg.reserve(x, bundles, "")
+	err := gt.reserve(x, bundles, "")
 	var check func()
 	check = func() {
 		switch {
-		case x.Freed || x.Answer == nil || pg.Loop.Closing():
+		case x.Freed || x.Answer == nil || gt.Loop.Closing():
 		case err != nil:
-			pg.Unreserve(p)
+			gt.Unreserve(p)
 			answer(err.Error())
-		case pg.Loop.Now() < deadline && x.Task.Class.HasTurn(pg.Sched):
-			time.AfterFunc(pg.Limits.Reserve, func() { pg.Loop.Locked(check) })
+		case gt.Loop.Now() < deadline && x.Task.Class.HasTurn(gt.Sched):
+			time.AfterFunc(gt.Limits.Reserve, func() { gt.Loop.Locked(check) })
 		default:
-			pg.Unreserve(p)
+			gt.Unreserve(p)
 			answer(notReserved)
 		}
 	}
-	time.AfterFunc(pg.Limits.Reserve, func() { pg.Loop.Locked(check) })
+	time.AfterFunc(gt.Limits.Reserve, func() { gt.Loop.Locked(check) })
 }
 
 // reserve asks the scheduler to reserve bundles on this node. OnPlaced is called when it has done so. unmet may say why
 // it never will.
-func (pg *GroupTable) reserve(x *kernel.Reservation, bundles []*mobulav1.Bundle, unmet string) error {
-	pool, err := pg.PoolOf(bundles)
+func (gt *GroupTable) reserve(x *kernel.Reservation, bundles []*mobulav1.Bundle, unmet string) error {
+	pool, err := gt.PoolOf(bundles)
 	if err != nil {
 		return err
 	}
-	shape, err := pg.Resources.Shape(pool.Total())
+	shape, err := gt.Resources.Shape(pool.Total())
 	if err != nil {
 		return err
 	}
 	p := x.Group
 	if p.Sched == nil {
-		p.Sched = pg.joinShare(p)
+		p.Sched = gt.joinShare(p)
 	}
 	x.Pool = pool
 	spec := scheduler.Spec{Shape: shape, Kind: scheduler.Shared, Env: kernel.GroupEnv, Actor: true, LocalOnly: true}
-	spec.UnmetConstraint = cmp.Or(unmet, unmetSelector(pg.Labels, bundles))
+	spec.UnmetConstraint = cmp.Or(unmet, unmetSelector(gt.Labels, bundles))
 	x.Task.Record = x
-	x.Task.Class = pg.Sched.Class(p.Sched, spec)
-	pg.Sched.Submit(&x.Task, 0, pg.Loop.Now())
+	x.Task.Class = gt.Sched.Class(p.Sched, spec)
+	gt.Sched.Submit(&x.Task, 0, gt.Loop.Now())
 	return nil
 }
 
 // joinShare returns the scheduler's job of a group's share.
-func (pg *GroupTable) joinShare(p *kernel.Group) *scheduler.Job {
-	share := pg.shares[p.Job.ID]
+func (gt *GroupTable) joinShare(p *kernel.Group) *scheduler.Job {
+	share := gt.shares[p.Job.ID]
 	if share == nil {
 		share = &groupShare{}
-		share.sched, pg.shares[p.Job.ID] = pg.Sched.NewJob(share), share
+		share.sched, gt.shares[p.Job.ID] = gt.Sched.NewJob(share), share
 		share.sched.SetPriority(p.Job.Budget.Priority)
 	}
 	share.groups++
@@ -154,19 +154,19 @@ func (pg *GroupTable) joinShare(p *kernel.Group) *scheduler.Job {
 }
 
 // leaveShare reverses joinShare, if it was called.
-func (pg *GroupTable) leaveShare(p *kernel.Group) {
-	share := pg.shares[p.Job.ID]
+func (gt *GroupTable) leaveShare(p *kernel.Group) {
+	share := gt.shares[p.Job.ID]
 	if share == nil || share.sched != p.Sched {
 		return
 	}
 	if share.groups--; share.groups == 0 {
-		delete(pg.shares, p.Job.ID)
-		pg.Sched.JobGone(share.sched, pg.Loop.Now())
+		delete(gt.shares, p.Job.ID)
+		gt.Sched.JobGone(share.sched, gt.Loop.Now())
 	}
 }
 
 // KeepReservation lets work use the bundles of the latest request, in addition to those that were ready before.
-func (pg *GroupTable) KeepReservation(p *kernel.Group) {
+func (gt *GroupTable) KeepReservation(p *kernel.Group) {
 	x := p.Reservation
 	if x == nil {
 		return
@@ -176,57 +176,57 @@ func (pg *GroupTable) KeepReservation(p *kernel.Group) {
 		return
 	}
 	p.Pool.Take(x.Pool, x.Bundles)
-	pg.Sched.Tick(pg.Loop.Now()) // The tasks that may use any bundle have more room now.
+	gt.Sched.Tick(gt.Loop.Now()) // The tasks that may use any bundle have more room now.
 }
 
 // Unreserve frees the bundles of the latest request, or cancels it. It does nothing if they are kept.
-func (pg *GroupTable) Unreserve(p *kernel.Group) {
+func (gt *GroupTable) Unreserve(p *kernel.Group) {
 	if x := p.Reservation; x != nil {
 		p.Reservation = nil
-		pg.free(x)
+		gt.free(x)
 	}
 }
 
 // freeBundles frees all that a group has on this node.
-func (pg *GroupTable) freeBundles(p *kernel.Group) {
-	pg.Unreserve(p)
+func (gt *GroupTable) freeBundles(p *kernel.Group) {
+	gt.Unreserve(p)
 	for _, x := range p.Kept {
-		pg.free(x)
+		gt.free(x)
 	}
 	p.Kept = nil
-	pg.leaveShare(p)
+	gt.leaveShare(p)
 }
 
 // free gives the resources of a reservation back. It also frees the scheduler's class, unless another reservation has
 // the same demand.
-func (pg *GroupTable) free(x *kernel.Reservation) {
+func (gt *GroupTable) free(x *kernel.Reservation) {
 	if x.Freed = true; x.Pool == nil {
 		return
 	}
-	defer pg.status.SignalHeartbeat()
+	defer gt.status.SignalHeartbeat()
 	if x.Pool.Close(); x.Lane != nil {
-		pg.Sched.ActorGone(x.Lane, pg.Loop.Now())
+		gt.Sched.ActorGone(x.Lane, gt.Loop.Now())
 	} else {
-		pg.Sched.Cancel(&x.Task, pg.Loop.Now())
+		gt.Sched.Cancel(&x.Task, gt.Loop.Now())
 	}
 	sameClass := func(other *kernel.Reservation) bool {
 		return other != nil && !other.Freed && other.Task.Class == x.Task.Class
 	}
-	for _, p := range pg.byID {
+	for _, p := range gt.byID {
 		if sameClass(p.Reservation) || slices.ContainsFunc(p.Kept, sameClass) {
 			return
 		}
 	}
-	pg.Sched.Forget(x.Task.Class)
+	gt.Sched.Forget(x.Task.Class)
 }
 
 // OnPlaced is called when the scheduler has reserved some bundles on this node.
-func (pg *GroupTable) OnPlaced(x *kernel.Reservation, l *scheduler.Lane) {
-	defer pg.status.SignalHeartbeat()
+func (gt *GroupTable) OnPlaced(x *kernel.Reservation, l *scheduler.Lane) {
+	defer gt.status.SignalHeartbeat()
 	devices := l.Devices()
-	pg.Sched.Done(&x.Task, 0, pg.Loop.Now())
+	gt.Sched.Done(&x.Task, 0, gt.Loop.Now())
 	if x.Freed {
-		pg.Sched.ActorGone(l, pg.Loop.Now())
+		gt.Sched.ActorGone(l, gt.Loop.Now())
 		return
 	}
 	x.Lane = l
@@ -238,6 +238,6 @@ func (pg *GroupTable) OnPlaced(x *kernel.Reservation, l *scheduler.Lane) {
 	}
 	info := x.Group.Info
 	info.State, info.Reason = mobulav1.PlacementGroupInfo_STATE_CREATED, ""
-	info.BundleNodes = slices.Repeat([][]byte{pg.ID[:]}, len(info.GetBundles()))
-	pg.Sched.Tick(pg.Loop.Now()) // The tasks that waited for the group can run now.
+	info.BundleNodes = slices.Repeat([][]byte{gt.ID[:]}, len(info.GetBundles()))
+	gt.Sched.Tick(gt.Loop.Now()) // The tasks that waited for the group can run now.
 }

@@ -1,4 +1,4 @@
 package kernel
 
 // SetClosing marks the node as closing without stopping anything, or reverses that.
-func (el *Loop) SetClosing(closing bool) { el.closed = closing }
+func (lp *Loop) SetClosing(closing bool) { lp.closed = closing }

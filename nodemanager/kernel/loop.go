@@ -60,24 +60,24 @@ type Router interface {
 
 // Locked runs f as an event. It takes the lock, calls f, applies all effects, releases the lock, and flushes the frames
 // that f caused.
-func (el *Loop) Locked(f func()) {
-	el.BeginEvent()
+func (lp *Loop) Locked(f func()) {
+	lp.BeginEvent()
 	f()
-	el.ApplyEffects()
-	dirty := el.TakeDirty(nil)
-	el.mu.Unlock()
+	lp.ApplyEffects()
+	dirty := lp.TakeDirty(nil)
+	lp.mu.Unlock()
 	for _, d := range dirty {
 		d.Conn.TryFlush()
 	}
 }
 
 // BeginEvent takes the lock and sets the time of the event. It is for callers that cannot use Locked.
-func (el *Loop) BeginEvent() {
-	el.mu.Lock()
-	el.eventTime = el.Clock()
-	if el.Lease.IsOverAt(el.eventTime) && !el.cutOff {
-		el.cutOff = true
-		for _, s := range el.sessions {
+func (lp *Loop) BeginEvent() {
+	lp.mu.Lock()
+	lp.eventTime = lp.Clock()
+	if lp.Lease.IsOverAt(lp.eventTime) && !lp.cutOff {
+		lp.cutOff = true
+		for _, s := range lp.sessions {
 			if s.Link != nil {
 				s.Conn.Fail(ErrLeaseOver)
 			}
@@ -88,107 +88,107 @@ func (el *Loop) BeginEvent() {
 // AwaitCloseIfLeaseIsOver is called without the lock, before the end of a session is handled. If the lease is over, the
 // end of a link or of a worker is only a consequence of that. Handling it would retry work and report deaths, so it
 // waits until the node closes.
-func (el *Loop) AwaitCloseIfLeaseIsOver(s *Session) {
-	if (s.Link != nil || s.Worker != nil) && LeaseIsOver(el.Shared) {
-		<-el.dismissed
+func (lp *Loop) AwaitCloseIfLeaseIsOver(s *Session) {
+	if (s.Link != nil || s.Worker != nil) && LeaseIsOver(lp.Shared) {
+		<-lp.dismissed
 	}
 }
 
 // Dismiss ends the waits of AwaitCloseIfLeaseIsOver. It is called once, without the lock.
-func (el *Loop) Dismiss() { close(el.dismissed) }
+func (lp *Loop) Dismiss() { close(lp.dismissed) }
 
 // FlushEvent applies all pending effects and flushes the sessions that have new frames. The caller keeps the lock.
-func (el *Loop) FlushEvent() {
-	el.ApplyEffects()
-	for _, d := range el.TakeDirty(nil) {
+func (lp *Loop) FlushEvent() {
+	lp.ApplyEffects()
+	for _, d := range lp.TakeDirty(nil) {
 		d.Conn.TryFlush()
 	}
 }
 
 // Lock takes the lock for work that causes no effects and sends no frames.
-func (el *Loop) Lock() { el.mu.Lock() }
+func (lp *Loop) Lock() { lp.mu.Lock() }
 
 // Unlock releases the lock after Lock or BeginEvent.
-func (el *Loop) Unlock() { el.mu.Unlock() }
+func (lp *Loop) Unlock() { lp.mu.Unlock() }
 
 // Now returns the time of the current event, on the node's clock.
-func (el *Loop) Now() int64 { return el.eventTime }
+func (lp *Loop) Now() int64 { return lp.eventTime }
 
 // ApplyEffects applies the effects of the directory, the scheduler and the store until none is left.
-func (el *Loop) ApplyEffects() { el.router.ApplyEffects() }
+func (lp *Loop) ApplyEffects() { lp.router.ApplyEffects() }
 
 // ApplyLifecycleEffects applies the effects of the lifecycle machine until none is left. Call it after giving the
 // machine an event.
-func (el *Loop) ApplyLifecycleEffects() {
-	if el.applying {
+func (lp *Loop) ApplyLifecycleEffects() {
+	if lp.applying {
 		return // An effect has caused this event. The outer call applies the new effects, in order.
 	}
-	el.applying = true
-	for e, ok := el.Lifecycle.Next(); ok; e, ok = el.Lifecycle.Next() {
-		el.router.LifecycleEffect(e)
+	lp.applying = true
+	for e, ok := lp.Lifecycle.Next(); ok; e, ok = lp.Lifecycle.Next() {
+		lp.router.LifecycleEffect(e)
 	}
-	el.applying = false
+	lp.applying = false
 }
 
 // GoBackground runs f on a new goroutine, for which StopBackground waits. If the node is closing, it does not run f
 // and returns false.
-func (el *Loop) GoBackground(f func()) bool {
-	if el.closed {
+func (lp *Loop) GoBackground(f func()) bool {
+	if lp.closed {
 		return false
 	}
-	el.background.Go(f)
+	lp.background.Go(f)
 	return true
 }
 
 // Closing reports whether BeginClose has been called.
-func (el *Loop) Closing() bool { return el.closed }
+func (lp *Loop) Closing() bool { return lp.closed }
 
 // BeginClose marks the node as closing, and returns the open sessions. first is false if the node was closing already.
-func (el *Loop) BeginClose() (open []*Session, first bool) {
-	if el.closed {
+func (lp *Loop) BeginClose() (open []*Session, first bool) {
+	if lp.closed {
 		return nil, false
 	}
-	el.closed = true
-	for _, s := range el.sessions {
+	lp.closed = true
+	for _, s := range lp.sessions {
 		open = append(open, s)
 	}
 	return open, true
 }
 
 // StopBackground cancels the node's context and waits for all background goroutines. The caller must not hold the lock.
-func (el *Loop) StopBackground() {
-	el.stop()
-	el.background.Wait()
+func (lp *Loop) StopBackground() {
+	lp.stop()
+	lp.background.Wait()
 }
 
 // AddSession numbers a session and enters it into the table of open sessions.
-func (el *Loop) AddSession(s *Session) {
-	el.nextSession++
-	s.ID = el.nextSession
-	el.sessions[s.ID] = s
+func (lp *Loop) AddSession(s *Session) {
+	lp.nextSession++
+	s.ID = lp.nextSession
+	lp.sessions[s.ID] = s
 }
 
 // RemoveSession takes a closed session out of the table.
-func (el *Loop) RemoveSession(s *Session) { delete(el.sessions, s.ID) }
+func (lp *Loop) RemoveSession(s *Session) { delete(lp.sessions, s.ID) }
 
 // Session returns the open session with that number, or nil.
-func (el *Loop) Session(number ownership.Session) *Session { return el.sessions[number] }
+func (lp *Loop) Session(number ownership.Session) *Session { return lp.sessions[number] }
 
 // AllSessions yields the open sessions in no particular order.
-func (el *Loop) AllSessions() iter.Seq2[ownership.Session, *Session] {
-	return maps.All(el.sessions)
+func (lp *Loop) AllSessions() iter.Seq2[ownership.Session, *Session] {
+	return maps.All(lp.sessions)
 }
 
 // InternalSession returns a session without a connection, through which the node itself submits tasks and holds
 // objects. The session is not in the table. The caller must drop its holds.
-func (el *Loop) InternalSession(j *Job) *Session {
-	el.nextSession++
-	return &Session{ID: el.nextSession, Job: j}
+func (lp *Loop) InternalSession(j *Job) *Session {
+	lp.nextSession++
+	return &Session{ID: lp.nextSession, Job: j}
 }
 
 // Send appends a frame to a session's buffer, and never blocks. It does nothing if s is nil.
 // It reports no error, because the session's reader notices a failed connection.
-func (el *Loop) Send(s *Session, kind mobulav1.FrameKind, m wire.Message) {
+func (lp *Loop) Send(s *Session, kind mobulav1.FrameKind, m wire.Message) {
 	if s == nil {
 		return
 	}
@@ -198,40 +198,40 @@ func (el *Loop) Send(s *Session, kind mobulav1.FrameKind, m wire.Message) {
 	}
 	if err := s.Conn.Send(kind, m); err != nil {
 		if errors.Is(err, wire.ErrFrameTooLarge) {
-			el.Log.Error("frame dropped", "session", s.String(), "error", err)
+			lp.Log.Error("frame dropped", "session", s.String(), "error", err)
 		}
 		return
 	}
-	el.MarkDirty(s)
+	lp.MarkDirty(s)
 }
 
 // SendAndSignal is Send for a worker that may be running user code. A Python worker does not read its socket while it
 // runs a task, so it also gets a signal.
-func (el *Loop) SendAndSignal(w *Worker, kind mobulav1.FrameKind, m wire.Message) {
+func (lp *Loop) SendAndSignal(w *Worker, kind mobulav1.FrameKind, m wire.Message) {
 	p := w.Process
 	if w.Session == nil || p == nil || w.Language != mobulav1.Language_LANGUAGE_PYTHON {
-		el.Send(w.Session, kind, m)
+		lp.Send(w.Session, kind, m)
 		return
 	}
 	if w.Urgent.Send(w.Session.Conn, p, kind, m) == nil { // The session's reader notices a failed connection.
-		el.MarkDirty(w.Session)
+		lp.MarkDirty(w.Session)
 	}
 }
 
 // MarkDirty notes that a session has frames to flush.
-func (el *Loop) MarkDirty(s *Session) {
+func (lp *Loop) MarkDirty(s *Session) {
 	if !s.dirty {
 		s.dirty = true
-		el.dirty = append(el.dirty, s)
+		lp.dirty = append(lp.dirty, s)
 	}
 }
 
 // TakeDirty appends the sessions that have frames to flush to buf, and forgets them.
-func (el *Loop) TakeDirty(buf []*Session) []*Session {
-	for _, s := range el.dirty {
+func (lp *Loop) TakeDirty(buf []*Session) []*Session {
+	for _, s := range lp.dirty {
 		s.dirty = false
 		buf = append(buf, s)
 	}
-	el.dirty = el.dirty[:0]
+	lp.dirty = lp.dirty[:0]
 	return buf
 }

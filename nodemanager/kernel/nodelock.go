@@ -21,4 +21,4 @@ func (l NodeLock) Closing() bool { return l.loop.Closing() }
 func (l NodeLock) Go(f func()) bool { return l.loop.GoBackground(f) }
 
 // Lend returns the node's lock for such a package.
-func (el *Loop) Lend() NodeLock { return NodeLock{el} }
+func (lp *Loop) Lend() NodeLock { return NodeLock{lp} }

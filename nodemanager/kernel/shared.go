@@ -35,8 +35,9 @@ const (
 // A node starts as many workers at a time as it has cores, and at least startingMin.
 const startingMin = 4 // limits.md: concurrentStarts
 
-// Shared is what every component may use: the node's configuration and its state machines. Each component embeds a
-// pointer to it. Its fields never change after the node has started. The state machines need the node's lock.
+// Shared is what every component may use: the node's configuration and its state machines. A component that needs
+// it embeds a pointer to it. Its fields never change after the node has started. The state machines need the node's
+// lock.
 type Shared struct {
 	Config  Config // with the defaults filled in
 	ID      id.Node

@@ -21,7 +21,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/workers"
 )
 
-// Node is a node whose components a test can reach by their names.
+// Node is a node whose components a test can reach. Those that many tests use have a field here. The others are in the
+// fields of service.Node, such as View, and in All.
 type Node struct {
 	*service.Node
 	*kernel.Shared

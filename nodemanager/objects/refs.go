@@ -22,8 +22,8 @@ const RefsMax = 1 << 20 // limits.md: refsInValue
 
 // storedRefs returns the ids in the stored layout of a value that a session has written. If there are more than
 // RefsMax, it returns only their number.
-func (sd *Storage) storedRefs(s *kernel.Session, b *mobulav1.Block) (ids []byte, count uint64, err error) {
-	d := sd.Store.SharedWith(objectstore.Session(s.ID), b.GetSegment())
+func (st *Storage) storedRefs(s *kernel.Session, b *mobulav1.Block) (ids []byte, count uint64, err error) {
+	d := st.Store.SharedWith(objectstore.Session(s.ID), b.GetSegment())
 	if d == nil {
 		return nil, 0, &wire.ProtocolError{
 			Reason: fmt.Sprintf("value in segment %d, which the session does not have", b.GetSegment()),

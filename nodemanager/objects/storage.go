@@ -43,32 +43,32 @@ type Storage struct {
 }
 
 // Init prepares the spill directory and the timer.
-func (sd *Storage) Init() {
-	sd.disk = spill.At(sd.Config.SpillDir)
-	sd.timer = time.AfterFunc(time.Hour, func() { sd.Loop.Locked(sd.tick) })
-	sd.timer.Stop()
+func (st *Storage) Init() {
+	st.disk = spill.At(st.Config.SpillDir)
+	st.timer = time.AfterFunc(time.Hour, func() { st.Loop.Locked(st.tick) })
+	st.timer.Stop()
 }
 
 // tick tells the store that time has passed.
-func (sd *Storage) tick() {
+func (st *Storage) tick() {
 	now := time.Now()
-	sd.Store.Progress(now, sd.Cluster.Objects.Receiving() || sd.mayMakeRoom())
-	sd.Store.Tick(now)
+	st.Store.Progress(now, st.Cluster.Objects.Receiving() || st.mayMakeRoom())
+	st.Store.Tick(now)
 }
 
 // OpenSession numbers a new session, and opens it in the store.
-func (sd *Storage) OpenSession(s *kernel.Session) {
-	sd.Loop.AddSession(s)
-	if err := sd.Store.Open(objectstore.Session(s.ID), s.Job.ID); err != nil {
+func (st *Storage) OpenSession(s *kernel.Session) {
+	st.Loop.AddSession(s)
+	if err := st.Store.Open(objectstore.Session(s.ID), s.Job.ID); err != nil {
 		panic("invariant: " + err.Error())
 	}
 	if !s.ReadsFiles {
-		sd.Store.MemoryOnly(objectstore.Session(s.ID))
+		st.Store.MemoryOnly(objectstore.Session(s.ID))
 	}
 }
 
 // OnFrame handles the frames GrantRequest, Segment, SegmentGone and Unpin.
-func (sd *Storage) OnFrame(s *kernel.Session, kind mobulav1.FrameKind, payload []byte) error {
+func (st *Storage) OnFrame(s *kernel.Session, kind mobulav1.FrameKind, payload []byte) error {
 	sid := objectstore.Session(s.ID)
 	switch kind {
 	case mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST:
@@ -77,7 +77,7 @@ func (sd *Storage) OnFrame(s *kernel.Session, kind mobulav1.FrameKind, payload [
 			return err
 		}
 		if m.GetWithdraw() {
-			sd.Store.Withdraw(sid, m.GetId())
+			st.Store.Withdraw(sid, m.GetId())
 			nodeSegmentsOf(s).forgetRequest(m.GetId())
 			return nil
 		}
@@ -92,7 +92,7 @@ func (sd *Storage) OnFrame(s *kernel.Session, kind mobulav1.FrameKind, payload [
 		if r.Dedicated = m.GetByNode(); r.Dedicated {
 			nodeSegmentsOf(s).ask(r.ID)
 		}
-		return sd.Store.RequestGrant(now, r)
+		return st.Store.RequestGrant(now, r)
 	case mobulav1.FrameKind_FRAME_KIND_SEGMENT:
 		var m mobulav1.Segment
 		if err := m.UnmarshalVT(payload); err != nil {
@@ -105,7 +105,7 @@ func (sd *Storage) OnFrame(s *kernel.Session, kind mobulav1.FrameKind, payload [
 		if err := segment.Check(f, m.GetSize()); err != nil {
 			return errors.Join(&wire.ProtocolError{Reason: err.Error()}, f.Close())
 		}
-		if err := sd.Store.Register(sid, m.GetSegment(), m.GetSize(), f); err != nil {
+		if err := st.Store.Register(sid, m.GetSegment(), m.GetSize(), f); err != nil {
 			return errors.Join(err, f.Close())
 		}
 		return nil
@@ -114,7 +114,7 @@ func (sd *Storage) OnFrame(s *kernel.Session, kind mobulav1.FrameKind, payload [
 		if err := m.UnmarshalVT(payload); err != nil {
 			return err
 		}
-		return sd.Store.GiveBack(sid, m.GetSegment())
+		return st.Store.GiveBack(sid, m.GetSegment())
 	default: // Unpin
 		var m mobulav1.Unpin
 		if err := m.UnmarshalVT(payload); err != nil {
@@ -125,45 +125,45 @@ func (sd *Storage) OnFrame(s *kernel.Session, kind mobulav1.FrameKind, payload [
 			return &wire.ProtocolError{Reason: err.Error()}
 		}
 		for oid := range ids {
-			sd.unpin(s, oid)
+			st.unpin(s, oid)
 		}
 		return nil
 	}
 }
 
 // pin adds a pin to a stored value that a session reads already.
-func (sd *Storage) pin(s *kernel.Session, o *ownership.Object) {
+func (st *Storage) pin(s *kernel.Session, o *ownership.Object) {
 	if v := o.Value(); v == nil || !v.Stored {
 		return
 	}
-	if _, err := sd.Store.Pin(objectstore.Session(s.ID), o.ID); err != nil {
-		sd.Log.Warn("pin", "session", s.String(), "error", err)
+	if _, err := st.Store.Pin(objectstore.Session(s.ID), o.ID); err != nil {
+		st.Log.Warn("pin", "session", s.String(), "error", err)
 	}
 }
 
 // unpin drops one pin. A late Unpin is no error, because a session's last release of an object drops its pins.
-func (sd *Storage) unpin(s *kernel.Session, oid id.Object) {
-	if err := sd.Store.Unpin(objectstore.Session(s.ID), oid); err != nil && !errors.Is(err, objectstore.ErrNotPinned) {
-		sd.Log.Warn("unpin", "session", s.String(), "error", err)
+func (st *Storage) unpin(s *kernel.Session, oid id.Object) {
+	if err := st.Store.Unpin(objectstore.Session(s.ID), oid); err != nil && !errors.Is(err, objectstore.ErrNotPinned) {
+		st.Log.Warn("unpin", "session", s.String(), "error", err)
 	}
 }
 
 // unpinAll drops the pins of a session that has released an object.
-func (sd *Storage) unpinAll(s *kernel.Session, oid id.Object) {
-	for sd.Store.Unpin(objectstore.Session(s.ID), oid) == nil {
+func (st *Storage) unpinAll(s *kernel.Session, oid id.Object) {
+	for st.Store.Unpin(objectstore.Session(s.ID), oid) == nil {
 		continue
 	}
 }
 
 // seal adds an object that a client has written to the store, and returns its size. If the object was sealed before, it
 // returns the size of the first copy.
-func (sd *Storage) seal(s *kernel.Session, oid id.Object, b *mobulav1.Block) (uint64, error) {
+func (st *Storage) seal(s *kernel.Session, oid id.Object, b *mobulav1.Block) (uint64, error) {
 	meta := objectstore.Meta{}
-	if o := sd.Dir.Lookup(oid); o != nil {
+	if o := st.Dir.Lookup(oid); o != nil {
 		switch m := o.Producer.(type) {
 		case *kernel.Task:
 			meta.Name, meta.CallSite = m.Template.Name, m.From.CallSite(o.CallSite)
-			if sd.Loop.Session(m.From.ID) == m.From {
+			if st.Loop.Session(m.From.ID) == m.From {
 				meta.Holder = objectstore.Session(m.From.ID)
 			}
 		case *kernel.Item:
@@ -172,14 +172,14 @@ func (sd *Storage) seal(s *kernel.Session, oid id.Object, b *mobulav1.Block) (ui
 			meta.CallSite = s.CallSite(o.CallSite)
 		}
 	}
-	if err := sd.finishNodeSegment(s, blockOf(b)); err != nil {
+	if err := st.finishNodeSegment(s, blockOf(b)); err != nil {
 		return 0, &wire.ProtocolError{Reason: err.Error()}
 	}
-	err := sd.Store.Seal(objectstore.Session(s.ID), oid, blockOf(b), meta)
+	err := st.Store.Seal(objectstore.Session(s.ID), oid, blockOf(b), meta)
 	if !errors.Is(err, objectstore.ErrExists) {
 		return b.GetSize(), err
 	}
-	first, ok := sd.Store.Lookup(oid)
+	first, ok := st.Store.Lookup(oid)
 	if !ok {
 		return 0, err
 	}
@@ -187,11 +187,11 @@ func (sd *Storage) seal(s *kernel.Session, oid id.Object, b *mobulav1.Block) (ui
 }
 
 // DiscardValue tells a session that it may reuse the memory of a value that nobody needs.
-func (sd *Storage) DiscardValue(s *kernel.Session, encoded []byte) {
-	m := &sd.scratchValue
+func (st *Storage) DiscardValue(s *kernel.Session, encoded []byte) {
+	m := &st.scratchValue
 	kernel.ResetValue(m)
 	if m.UnmarshalVTUnsafe(encoded) == nil && m.GetBlock() != nil {
-		sd.sendFreed(s, []segment.Block{blockOf(m.GetBlock())}, false)
+		st.sendFreed(s, []segment.Block{blockOf(m.GetBlock())}, false)
 	}
 }
 
@@ -201,54 +201,54 @@ func blockOf(b *mobulav1.Block) segment.Block {
 
 // share pins a stored object for a session, and returns the encoded value with its location. If that fails, the session
 // is closed.
-func (sd *Storage) share(s *kernel.Session, o *ownership.Object) (value []byte, ok bool) {
-	p, err := sd.Store.Pin(objectstore.Session(s.ID), o.ID)
-	if value, ok = sd.locateFor(s, o, &p, err); ok && p.File && !canRead(s, &p) {
-		sd.unpin(s, o.ID)
+func (st *Storage) share(s *kernel.Session, o *ownership.Object) (value []byte, ok bool) {
+	p, err := st.Store.Pin(objectstore.Session(s.ID), o.ID)
+	if value, ok = st.locateFor(s, o, &p, err); ok && p.File && !canRead(s, &p) {
+		st.unpin(s, o.ID)
 	}
 	return value, ok
 }
 
 // PinArgument is share for an argument of a task, which stays pinned until the task has returned. It returns nil if the
 // value is spilled and must be verified first.
-func (sd *Storage) PinArgument(s *kernel.Session, o *ownership.Object) []byte {
-	p, err := sd.Store.PinArg(objectstore.Session(s.ID), o.ID)
+func (st *Storage) PinArgument(s *kernel.Session, o *ownership.Object) []byte {
+	p, err := st.Store.PinArg(objectstore.Session(s.ID), o.ID)
 	if err == nil && p.File && p.State == objectstore.Unverified {
-		sd.VerifySpilled(o, nil)
+		st.VerifySpilled(o, nil)
 		if p.Share {
-			sd.shareSegment(s, &p)
+			st.shareSegment(s, &p)
 		}
 		return nil
 	}
-	value, _ := sd.locateFor(s, o, &p, err)
+	value, _ := st.locateFor(s, o, &p, err)
 	return value
 }
 
 // UnpinArguments reverses PinArgument.
-func (sd *Storage) UnpinArguments(lent []*ownership.Object) {
+func (st *Storage) UnpinArguments(lent []*ownership.Object) {
 	for _, o := range lent {
 		if v := o.Value(); v != nil && v.Stored {
-			sd.Store.UnpinArg(o.ID)
+			st.Store.UnpinArg(o.ID)
 		}
 	}
 }
 
 // locateFor makes sure that a session can map an object's segment, and returns the encoded value with its location.
-func (sd *Storage) locateFor(
+func (st *Storage) locateFor(
 	s *kernel.Session, o *ownership.Object, p *objectstore.Placement, err error,
 ) (value []byte, ok bool) {
 	if err != nil {
-		sd.Log.Error("stored object cannot be shared", "object", o.ID, "session", s.String(), "error", err)
+		st.Log.Error("stored object cannot be shared", "object", o.ID, "session", s.String(), "error", err)
 		s.Conn.Fail(err)
 		return nil, false
 	}
-	if p.Share && !sd.shareSegment(s, p) {
+	if p.Share && !st.shareSegment(s, p) {
 		return nil, false
 	}
 	if p.File && !canRead(s, p) {
 		return errorvalue.Encode(unreadable(o.ID, p.State)), true
 	}
-	return placed(o.Value(), p.Block, sd.Store.MostlyPinned()), true
+	return placed(o.Value(), p.Block, st.Store.MostlyPinned()), true
 }
 
 // canRead reports whether a session can read a spilled value.
@@ -257,7 +257,7 @@ func canRead(s *kernel.Session, p *objectstore.Placement) bool {
 }
 
 // shareSegment sends a session the descriptor of a segment.
-func (sd *Storage) shareSegment(s *kernel.Session, p *objectstore.Placement) bool {
+func (st *Storage) shareSegment(s *kernel.Session, p *objectstore.Placement) bool {
 	if s.NoDescriptors {
 		return true
 	}
@@ -268,7 +268,7 @@ func (sd *Storage) shareSegment(s *kernel.Session, p *objectstore.Placement) boo
 		f, err = wire.Dup(FileOf(p.Descriptor))
 	}
 	if err != nil {
-		sd.Log.Error("segment cannot be shared", "segment", p.Block.Segment, "error", err)
+		st.Log.Error("segment cannot be shared", "segment", p.Block.Segment, "error", err)
 		s.Conn.Fail(err)
 		return false
 	}
@@ -279,7 +279,7 @@ func (sd *Storage) shareSegment(s *kernel.Session, p *objectstore.Placement) boo
 	if s.Conn.SendFile(mobulav1.FrameKind_FRAME_KIND_SEGMENT, m, f) != nil {
 		return false // The session's reader notices the failure.
 	}
-	sd.Loop.MarkDirty(s)
+	st.Loop.MarkDirty(s)
 	return true
 }
 

@@ -11,36 +11,36 @@ import (
 )
 
 // ApplyEffects applies the store's pending effects, and reports whether there were any.
-func (sd *Storage) ApplyEffects() bool {
-	effects := sd.Store.Effects()
+func (st *Storage) ApplyEffects() bool {
+	effects := st.Store.Effects()
 	var orphans []objectstore.Effect
 	for _, e := range effects {
 		if e.Kind == objectstore.Orphaned {
 			orphans = append(orphans, e)
 			continue
 		}
-		sd.applyEffect(e)
+		st.applyEffect(e)
 	}
 	for _, e := range orphans { // These come last, because Shrink invalidates the slice of effects.
-		sd.Store.Shrink(e.Segment, memoryOf(e.Descriptor, e.Length))
+		st.Store.Shrink(e.Segment, memoryOf(e.Descriptor, e.Length))
 	}
-	afterwards := sd.afterwards
-	sd.afterwards = nil
+	afterwards := st.afterwards
+	st.afterwards = nil
 	for _, then := range afterwards {
 		then()
 	}
-	if next := sd.Store.Next(); !next.IsZero() {
-		sd.timer.Reset(max(0, time.Until(next)))
+	if next := st.Store.Next(); !next.IsZero() {
+		st.timer.Reset(max(0, time.Until(next)))
 	}
 	return len(effects) > 0 || len(afterwards) > 0
 }
 
 // applyEffect applies one effect of the store.
-func (sd *Storage) applyEffect(e objectstore.Effect) {
-	if sd.Cluster.Events.StoreEffect(e) || sd.overflow.storeEffect(e) {
+func (st *Storage) applyEffect(e objectstore.Effect) {
+	if st.Cluster.Events.StoreEffect(e) || st.overflow.storeEffect(e) {
 		return
 	}
-	s := sd.Loop.Session(ownership.Session(e.Session))
+	s := st.Loop.Session(ownership.Session(e.Session))
 	switch e.Kind {
 	case objectstore.Granted:
 		if s == nil { // The session has ended, and the store has not been told yet.
@@ -49,9 +49,9 @@ func (sd *Storage) applyEffect(e objectstore.Effect) {
 		if s.Job != nil {
 			s.Job.Budget.Progress.CountGrant()
 		}
-		sd.grant(s, e)
+		st.grant(s, e)
 	case objectstore.Refused:
-		sd.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
+		st.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
 			Kind:      FullKind(e.Err),
 			Message:   e.Err.Error(),
 			CallSite:  e.Err.CallSite,
@@ -59,26 +59,26 @@ func (sd *Storage) applyEffect(e objectstore.Effect) {
 			Hint:      "release refs that are not needed, or start the node with a larger store (--store-bytes)",
 		}})
 	case objectstore.Freed:
-		sd.sendFreed(s, e.Blocks, e.GiveBack)
+		st.sendFreed(s, e.Blocks, e.GiveBack)
 	case objectstore.SegmentGone:
-		sd.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE, &mobulav1.SegmentGone{Segment: e.Segment})
+		st.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE, &mobulav1.SegmentGone{Segment: e.Segment})
 	case objectstore.CloseDescriptor:
 		end := func() {
 			if err := e.Descriptor.Close(); err != nil {
-				sd.Log.Error("close segment", "segment", e.Segment, "error", err)
+				st.Log.Error("close segment", "segment", e.Segment, "error", err)
 			}
 		}
-		if !sd.Loop.GoBackground(end) { // Closing may take long, because it returns the pages to the system.
+		if !st.Loop.GoBackground(end) { // Closing may take long, because it returns the pages to the system.
 			end()
 		}
 	case objectstore.Spill:
-		sd.spill(e)
+		st.spill(e)
 	case objectstore.CreateFile:
-		sd.createFile(e.Length)
+		st.createFile(e.Length)
 	case objectstore.Punch:
-		sd.punch(e)
+		st.punch(e)
 	case objectstore.Collect:
-		sd.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, &mobulav1.Collect{HeldBytes: e.Length})
+		st.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, &mobulav1.Collect{HeldBytes: e.Length})
 	default:
 		panic(fmt.Sprintf("invariant: store effect %d", e.Kind))
 	}

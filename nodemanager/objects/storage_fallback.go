@@ -11,25 +11,25 @@ import (
 )
 
 // createFile creates the file for a value that finds no room in memory. The store gets the outcome in a later event.
-func (sd *Storage) createFile(length uint64) {
-	sd.Loop.GoBackground(func() {
-		f, err := sd.disk.Create(length)
-		sd.Loop.Locked(func() {
+func (st *Storage) createFile(length uint64) {
+	st.Loop.GoBackground(func() {
+		f, err := st.disk.Create(length)
+		st.Loop.Locked(func() {
 			if err != nil {
-				sd.Store.FileFailed(time.Now(), sd.diskError(err))
+				st.Store.FileFailed(time.Now(), st.diskError(err))
 				return
 			}
-			sd.Store.FileCreated(time.Now(), f)
+			st.Store.FileCreated(time.Now(), f)
 		})
 	})
 }
 
 // diskError reports that values cannot be written to disk, and converts the error for the store.
-func (sd *Storage) diskError(err error) *objectstore.DiskError {
-	sd.Log.Warn("values cannot be spilled to disk", "error", err)
+func (st *Storage) diskError(err error) *objectstore.DiskError {
+	st.Log.Warn("values cannot be spilled to disk", "error", err)
 	full := errors.Is(err, spill.ErrFull)
 	if full {
-		sd.problems.Report(&mobulav1.NodeProblem{
+		st.problems.Report(&mobulav1.NodeProblem{
 			Kind:    mobulav1.EventKind_EVENT_KIND_DISK_FULL,
 			Message: fmt.Sprintf("has a full disk, and cannot spill objects: %v.", err),
 		})

@@ -52,7 +52,7 @@ func (l *nodeSegments) markSealed(number uint32) { l.segments[number] = segment.
 func (l *nodeSegments) remove(number uint32) { delete(l.segments, number) }
 
 // grant tells a session that its request for room is granted. It creates the segment if the client has asked for that.
-func (sd *Storage) grant(s *kernel.Session, e objectstore.Effect) {
+func (st *Storage) grant(s *kernel.Session, e objectstore.Effect) {
 	g := &mobulav1.Grant{Id: e.Request, Bytes: e.Length, Segment: e.Segment, File: e.Descriptor != nil}
 	created := nodeSegmentsOf(s)
 	if !created.asked[e.Request] {
@@ -60,17 +60,17 @@ func (sd *Storage) grant(s *kernel.Session, e objectstore.Effect) {
 		if g.GetFile() {
 			f = FileOf(e.Descriptor)
 		}
-		sd.sendGrant(s, g, f)
+		st.sendGrant(s, g, f)
 		return
 	}
 	created.forgetRequest(e.Request)
-	l, err := sd.nodeSegment(s, e)
+	l, err := st.nodeSegment(s, e)
 	if err == nil { // The store keeps the file open until the client has sealed the segment or given it back.
 		g.NodeFd, err = descriptor.Publish(l.File())
 	}
 	if err != nil {
-		sd.afterwards = append(sd.afterwards, func() { sd.returnNodeSegment(s, e.Segment) })
-		sd.sendGrant(s, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
+		st.afterwards = append(st.afterwards, func() { st.returnNodeSegment(s, e.Segment) })
+		st.sendGrant(s, &mobulav1.Grant{Id: e.Request, Error: &mobulav1.ErrorValue{
 			Kind:      mobulav1.ErrorKind_ERROR_KIND_STORE_FULL,
 			Message:   err.Error(),
 			Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
@@ -79,14 +79,14 @@ func (sd *Storage) grant(s *kernel.Session, e objectstore.Effect) {
 	}
 	created.add(e.Segment, l)
 	if platform.Linux && !g.GetFile() || s.NoDescriptors {
-		sd.sendGrant(s, g, nil)
+		st.sendGrant(s, g, nil)
 		return
 	}
-	sd.sendGrant(s, g, l.File())
+	st.sendGrant(s, g, l.File())
 }
 
 // nodeSegment creates and registers a granted segment, unless the store has granted a file.
-func (sd *Storage) nodeSegment(s *kernel.Session, e objectstore.Effect) (segment.NodeAllocated, error) {
+func (st *Storage) nodeSegment(s *kernel.Session, e objectstore.Effect) (segment.NodeAllocated, error) {
 	if e.Descriptor != nil {
 		return segment.OnDisk(FileOf(e.Descriptor), e.Length), nil
 	}
@@ -94,16 +94,16 @@ func (sd *Storage) nodeSegment(s *kernel.Session, e objectstore.Effect) (segment
 	if err != nil {
 		return l, err
 	}
-	if err = sd.Store.Register(objectstore.Session(s.ID), e.Segment, e.Length, l.File()); err != nil {
+	if err = st.Store.Register(objectstore.Session(s.ID), e.Segment, e.Length, l.File()); err != nil {
 		_ = l.File().Close() // Nothing was written.
 	}
 	return l, err
 }
 
 // sendGrant sends a grant. Unless f is nil, it adds a copy of that descriptor.
-func (sd *Storage) sendGrant(s *kernel.Session, g *mobulav1.Grant, f *os.File) {
+func (st *Storage) sendGrant(s *kernel.Session, g *mobulav1.Grant, f *os.File) {
 	if f == nil {
-		sd.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, g)
+		st.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_GRANT, g)
 		return
 	}
 	f, err := wire.Dup(f)
@@ -111,12 +111,12 @@ func (sd *Storage) sendGrant(s *kernel.Session, g *mobulav1.Grant, f *os.File) {
 		s.Conn.Fail(err)
 	} else if s.Conn.SendFile(mobulav1.FrameKind_FRAME_KIND_GRANT, g, f) == nil {
 		// The session's reader notices a failure.
-		sd.Loop.MarkDirty(s)
+		st.Loop.MarkDirty(s)
 	}
 }
 
 // finishNodeSegment seals the segment of a block against writes, if the node created that segment.
-func (sd *Storage) finishNodeSegment(s *kernel.Session, b segment.Block) error {
+func (st *Storage) finishNodeSegment(s *kernel.Session, b segment.Block) error {
 	created := nodeSegmentsOf(s)
 	l, ok := created.segments[b.Segment]
 	if !ok || l.File() == nil {
@@ -128,20 +128,20 @@ func (sd *Storage) finishNodeSegment(s *kernel.Session, b segment.Block) error {
 
 // sendFreed tells a writer which of its blocks are free again. A segment that the node created is instead freed
 // together with its object. s is nil if the writer's session has closed.
-func (sd *Storage) sendFreed(s *kernel.Session, blocks []segment.Block, giveBack bool) {
+func (st *Storage) sendFreed(s *kernel.Session, blocks []segment.Block, giveBack bool) {
 	if s == nil {
 		return
 	}
 	var rest []segment.Block
 	for _, b := range blocks {
 		if _, ok := nodeSegmentsOf(s).segments[b.Segment]; ok {
-			sd.afterwards = append(sd.afterwards, func() { sd.returnNodeSegment(s, b.Segment) })
+			st.afterwards = append(st.afterwards, func() { st.returnNodeSegment(s, b.Segment) })
 		} else {
 			rest = append(rest, b)
 		}
 	}
 	if len(rest) > 0 || giveBack {
-		sd.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_FREED, freedFrame(rest, giveBack))
+		st.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_FREED, freedFrame(rest, giveBack))
 	}
 }
 
@@ -154,13 +154,13 @@ func freedFrame(blocks []segment.Block, giveBack bool) *mobulav1.Freed {
 }
 
 // returnNodeSegment returns a segment to the store on behalf of its session.
-func (sd *Storage) returnNodeSegment(s *kernel.Session, number uint32) {
+func (st *Storage) returnNodeSegment(s *kernel.Session, number uint32) {
 	nodeSegmentsOf(s).remove(number)
-	if sd.Loop.Session(s.ID) != s {
+	if st.Loop.Session(s.ID) != s {
 		return // The store freed the session's segments when the session closed.
 	}
-	if err := sd.Store.GiveBack(objectstore.Session(s.ID), number); err != nil {
-		sd.Log.Error("a segment that the node created could not be freed",
+	if err := st.Store.GiveBack(objectstore.Session(s.ID), number); err != nil {
+		st.Log.Error("a segment that the node created could not be freed",
 			"segment", number, "session", s.String(), "error", err)
 	}
 }

@@ -16,67 +16,67 @@ import (
 
 // spill writes values to a spill file. The store gets the outcome in a later event, even after an immediate error,
 // because its effects are still being applied.
-func (sd *Storage) spill(e objectstore.Effect) {
+func (st *Storage) spill(e objectstore.Effect) {
 	source, err := wire.Dup(FileOf(e.Descriptor)) // The segment may be closed during the write.
 	parts := make([]spill.Part, len(e.Moves))
 	for i, m := range e.Moves {
 		parts[i] = spill.Part{From: m.From, To: m.To}
 	}
-	sd.Loop.GoBackground(func() {
+	st.Loop.GoBackground(func() {
 		var f *spill.File
 		var sums []uint32
 		if err == nil {
-			f, sums, err = sd.disk.Write(source, e.Length, parts)
+			f, sums, err = st.disk.Write(source, e.Length, parts)
 			err = errors.Join(err, source.Close())
 		}
-		sd.Loop.Locked(func() {
+		st.Loop.Locked(func() {
 			if f != nil {
-				sd.Store.Spilled(e.Segment, f, sums)
+				st.Store.Spilled(e.Segment, f, sums)
 				return
 			}
-			sd.Store.SpillFailed(time.Now(), e.Segment, sd.diskError(err))
+			st.Store.SpillFailed(time.Now(), e.Segment, st.diskError(err))
 		})
 		if f != nil {
-			sd.disk.StartWriteback(f)
+			st.disk.StartWriteback(f)
 		}
 	})
 }
 
 // punch frees the disk space of deleted values in a spill file.
-func (sd *Storage) punch(e objectstore.Effect) {
+func (st *Storage) punch(e objectstore.Effect) {
 	f, ok := e.Descriptor.(*spill.File)
 	if !ok {
 		panic(fmt.Sprintf("invariant: a %T is not a spill file", e.Descriptor))
 	}
-	sd.Loop.GoBackground(func() {
+	st.Loop.GoBackground(func() {
 		if err := f.Punch(e.Blocks); err != nil {
 			// The file may be closed already.
-			sd.Log.Debug("disk space will be freed when the spill file is closed", "error", err)
+			st.Log.Debug("disk space will be freed when the spill file is closed", "error", err)
 		}
 	})
 }
 
 // Fetch makes sure that the bytes of a value are local, and that they are intact if they were spilled. That must happen
 // before a client is told where the bytes are. If Fetch returns true, the caller must wait until then is called.
-func (sd *Storage) Fetch(o *ownership.Object, then func()) bool {
-	if sd.IsLocal(o.ID) {
-		return sd.VerifySpilled(o, then)
+func (st *Storage) Fetch(o *ownership.Object, then func()) bool {
+	if st.IsLocal(o.ID) {
+		return st.VerifySpilled(o, then)
 	}
-	return sd.Cluster.Objects.Pull(o, then)
+	return st.Cluster.Objects.Pull(o, then)
 }
 
 // VerifySpilled checks a spilled value against its checksum, if that has not been done yet. In that case it returns
 // true, and calls then when the check has finished.
-func (sd *Storage) VerifySpilled(o *ownership.Object, then func()) bool {
-	p, unread := sd.Store.Unverified(o.ID)
+func (st *Storage) VerifySpilled(o *ownership.Object, then func()) bool {
+	p, unread := st.Store.Unverified(o.ID)
 	if !unread {
 		return false
 	}
 	if then == nil {
 		then = func() {}
 	}
-	waiting, begun := sd.reads[o.ID]
-	sd.reads[o.ID] = append(waiting, then)
+	waiting, begun := st.reads[o.ID]
+	st.reads[o.ID] = append(waiting, then)
 	if begun {
 		return true
 	}
@@ -84,20 +84,20 @@ func (sd *Storage) VerifySpilled(o *ownership.Object, then func()) bool {
 	if !ok {
 		panic(fmt.Sprintf("invariant: a %T is not a spill file", p.Descriptor))
 	}
-	sd.Dir.Retain(o) // The object must not be freed during the check.
-	sd.Loop.GoBackground(func() {
+	st.Dir.Retain(o) // The object must not be freed during the check.
+	st.Loop.GoBackground(func() {
 		intact, err := f.Intact(p.Block, p.Sum)
-		sd.Loop.Locked(func() {
+		st.Loop.Locked(func() {
 			if !intact {
-				sd.Log.Warn("a spilled value is corrupt", "object", o.ID, "error", err)
+				st.Log.Warn("a spilled value is corrupt", "object", o.ID, "error", err)
 			}
-			sd.Store.Verified(o.ID, intact)
-			waiting := sd.reads[o.ID]
-			delete(sd.reads, o.ID)
+			st.Store.Verified(o.ID, intact)
+			waiting := st.reads[o.ID]
+			delete(st.reads, o.ID)
 			for _, then := range waiting {
 				then()
 			}
-			sd.Dir.Drop(o)
+			st.Dir.Drop(o)
 		})
 	})
 	return true

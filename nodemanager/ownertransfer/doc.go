@@ -2,8 +2,8 @@
 //
 // A node owns the objects and actors that its tasks create. Before it sends refs to them to the driver's node, it
 // writes a lineage record for each to the control plane. A record holds a short value, or the spec of the task or actor
-// that produces the object. If the owner is lost, the driver's node loads the records and replays them, and so becomes
-// the new owner.
+// that produces the object. If the owner is lost, the nodes that hold the object claim it. The winner loads the records
+// and replays them, and so becomes the new owner.
 //
 // The package has these parts:
 //

@@ -6,7 +6,7 @@
 // results is remote. If such a result is lost, the owner submits the task again. That run is called a reconstruction.
 //
 // The package is a pure state machine. Its methods are events, and they return what the caller must do. There is one
-// caller, which holds the node's lock. Every change of state goes through the table in transitions.go, and Job.Check
+// caller, which holds the node's lock. Every change of state goes through the table in transitions.go, and CheckJob
 // verifies the invariants.
 //
 // The states of a Task:

@@ -272,7 +272,7 @@ func (s *simulation) event() {
 	}
 }
 
-// check calls Job.Check and compares the machine with the model.
+// check calls CheckJob and compares the machine with the model.
 func (s *simulation) check() {
 	visited := make(map[*Task]bool)
 	err := CheckJob(&s.job, func(t *Task) error { visited[t] = true; return nil })

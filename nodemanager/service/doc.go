@@ -4,8 +4,8 @@
 // [NewEmbedded] starts a node that has no peers. Package cluster starts any other node: it calls [New], and adds its
 // own components on top. docs/internals/node-manager.md describes all these packages.
 //
-// The router has no logic of its own. frames*.go route what clients send, and effects*.go route what the state machines
-// and the control plane decide. teardown.go has the clean-up that concerns several components.
+// The router only orders the calls of components. frames*.go route what clients send, and effects*.go route what the
+// state machines and the control plane decide. teardown.go has the clean-up that concerns several components.
 //
 // # Invariants
 //

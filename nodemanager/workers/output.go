@@ -98,8 +98,8 @@ type logSource struct {
 }
 
 // onLine receives one line from the worker pool. It does not need the node's lock.
-func (wo *Output) onLine(w id.Worker, stream workerpool.Stream, line []byte) {
-	b := &wo.buffer
+func (op *Output) onLine(w id.Worker, stream workerpool.Stream, line []byte) {
+	b := &op.buffer
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	source := logSource{worker: w, stream: stream}
@@ -112,52 +112,52 @@ func (wo *Output) onLine(w id.Worker, stream workerpool.Stream, line []byte) {
 	b.count++
 	switch {
 	case b.count == logBatch:
-		time.AfterFunc(0, wo.flush)
+		time.AfterFunc(0, op.flush)
 	case !b.armed:
 		b.armed = true
-		time.AfterFunc(logDelay, wo.flush)
+		time.AfterFunc(logDelay, op.flush)
 	}
 }
 
 // flush takes the node's lock and calls Deliver.
-func (wo *Output) flush() { wo.Loop.Locked(wo.Deliver) }
+func (op *Output) flush() { op.Loop.Locked(op.Deliver) }
 
 // Deliver sends the collected lines to the drivers that want them.
-func (wo *Output) Deliver() {
-	wo.take(func(driver *kernel.Session, notice *mobulav1.Notice) {
-		kept := wo.writesFor(driver)
-		if !kept || !wo.unwritten.late {
-			wo.Loop.Send(driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
+func (op *Output) Deliver() {
+	op.take(func(driver *kernel.Session, notice *mobulav1.Notice) {
+		kept := op.writesFor(driver)
+		if !kept || !op.unwritten.late {
+			op.Loop.Send(driver, mobulav1.FrameKind_FRAME_KIND_NOTICE, notice)
 		}
 		if kept {
-			wo.unwritten.add(wire.NoticeText(notice))
+			op.unwritten.add(wire.NoticeText(notice))
 		}
 	})
 }
 
 // writesFor reports whether the node writes the output that a session's client has not written when it exits.
-func (wo *Output) writesFor(s *kernel.Session) bool {
-	return wo.Config.FinalOutput != nil && s.Job.OwnsNode && s.Job.Driver == s
+func (op *Output) writesFor(s *kernel.Session) bool {
+	return op.Config.FinalOutput != nil && s.Job.OwnsNode && s.Job.Driver == s
 }
 
 // OnWritten handles a driver's acknowledgement that it has written count notices of output in all.
-func (wo *Output) OnWritten(s *kernel.Session, count uint64) {
-	if wo.writesFor(s) {
-		wo.unwritten.removeThrough(count)
+func (op *Output) OnWritten(s *kernel.Session, count uint64) {
+	if op.writesFor(s) {
+		op.unwritten.removeThrough(count)
 	}
 }
 
 // take empties the buffer, and calls yield for each frame that a driver should get.
-func (wo *Output) take(yield func(driver *kernel.Session, notice *mobulav1.Notice)) {
-	b := &wo.buffer
+func (op *Output) take(yield func(driver *kernel.Session, notice *mobulav1.Notice)) {
+	b := &op.buffer
 	b.mu.Lock()
 	runs := b.runs
 	b.runs, b.count, b.armed = nil, 0, false
 	b.mu.Unlock()
 	for _, run := range runs {
-		w := wo.workers.Get(run.source.worker)
+		w := op.workers.Get(run.source.worker)
 		if w == nil {
-			w = wo.workers.recentlyExited(run.source.worker)
+			w = op.workers.recentlyExited(run.source.worker)
 		}
 		if w == nil || w.Job.Driver == nil || !w.Job.Driver.WantsLogs {
 			continue
@@ -181,30 +181,30 @@ var errFinalOutput = errors.New("the driver does not read its workers' output")
 // SendFinal sends the remaining output of a job's workers to a driver whose session is closing. If the driver has
 // exited without Goodbye, as it does with os.Exit, what it has not written goes to kernel.Config.FinalOutput. The
 // caller must not hold the lock.
-func (wo *Output) SendFinal(s *kernel.Session) {
+func (op *Output) SendFinal(s *kernel.Session) {
 	if s.Worker != nil || !s.WantsLogs {
 		return
 	}
-	wo.Loop.Lock()
+	op.Loop.Lock()
 	var workers []id.Worker
-	for wid, w := range wo.workers.All() {
+	for wid, w := range op.workers.All() {
 		if w.Job == s.Job {
 			workers = append(workers, wid)
 		}
 	}
-	closed := wo.Loop.Closing()
-	wo.Loop.Unlock()
+	closed := op.Loop.Closing()
+	op.Loop.Unlock()
 	if closed {
 		return // The pool is closing too.
 	}
 	for _, wid := range workers {
-		wo.workers.flushOutput(wid)
+		op.workers.flushOutput(wid)
 	}
 	var text string
-	wo.Loop.Locked(func() {
-		wo.Deliver()
-		if wo.writesFor(s) {
-			text = wo.unwritten.takeAll()
+	op.Loop.Locked(func() {
+		op.Deliver()
+		if op.writesFor(s) {
+			text = op.unwritten.takeAll()
 		}
 	})
 	if s.Goodbye {
@@ -212,21 +212,21 @@ func (wo *Output) SendFinal(s *kernel.Session) {
 		_ = s.Conn.Flush() // The driver is exiting, so there is nobody to report an error to.
 		late.Stop()
 	} else if text != "" {
-		_, _ = io.WriteString(wo.Config.FinalOutput, text) // There is nobody to report an error to.
+		_, _ = io.WriteString(op.Config.FinalOutput, text) // There is nobody to report an error to.
 	}
 }
 
 // WriteLate writes to kernel.Config.FinalOutput what the workers have printed since the driver that owns the node left,
 // such as the errors of their clean-up. The caller must not hold the lock.
-func (wo *Output) WriteLate() {
+func (op *Output) WriteLate() {
 	var text string
-	wo.Loop.Lock()
-	if wo.unwritten.late {
-		wo.Deliver()
-		text = wo.unwritten.takeAll()
+	op.Loop.Lock()
+	if op.unwritten.late {
+		op.Deliver()
+		text = op.unwritten.takeAll()
 	}
-	wo.Loop.Unlock()
+	op.Loop.Unlock()
 	if text != "" {
-		_, _ = io.WriteString(wo.Config.FinalOutput, text) // There is nobody to report an error to.
+		_, _ = io.WriteString(op.Config.FinalOutput, text) // There is nobody to report an error to.
 	}
 }

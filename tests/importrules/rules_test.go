@@ -107,7 +107,7 @@ func servicesStayOutside(m *module) []string {
 var pureDirs = []string{
 	"controlplane/state", "controlplane/placement", "nodemanager/lifecycle", "nodemanager/scheduler",
 	"nodemanager/resource",
-	"nodemanager/activity", "nodemanager/location", "nodemanager/ownership", "nodemanager/ownertransfer",
+	"nodemanager/activity", "nodemanager/objectpull", "nodemanager/ownership", "nodemanager/ownertransfer",
 	"nodemanager/peerref", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
 	"nodemanager/standby", "nodemanager/bundleplan", "nodemanager/orphan", "services/jobs/submission",
 	"services/gateway/internal/resume", "services/autoscaler/decision", "internal/accelerator",

@@ -25,7 +25,7 @@ const (
 )
 
 // notEmbedded lists the folders below nodemanager that an embedded node never runs.
-var notEmbedded = []string{"bundleplan", "channel", "cluster", "location", "nodetest", "ownertransfer", "standby"}
+var notEmbedded = []string{"bundleplan", "channel", "cluster", "nodetest", "objectpull", "ownertransfer", "standby"}
 
 // linkedPackages returns the packages that a small program links, without those of the standard library.
 func linkedPackages(t *testing.T) []string {

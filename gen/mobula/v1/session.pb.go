@@ -4221,7 +4221,7 @@ type Suspect struct {
 	Witnesses [][]byte `protobuf:"bytes,6,rep,name=witnesses,proto3" json:"witnesses,omitempty"`
 	// The object's actor must keep running, so all that leads to it stays unless it is reachable otherwise.
 	Pinned bool `protobuf:"varint,7,opt,name=pinned,proto3" json:"pinned,omitempty"`
-	// For the handle of an actor with its own process: how many submissions and puts that process has made.
+	// For the handle of an actor with its own process: a number that changes with each submission, put or restart of that process.
 	Work          uint64 `protobuf:"varint,8,opt,name=work,proto3" json:"work,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -10,7 +10,7 @@ func ChannelOf(l *kernel.Link) *channel.Channel { return transportOf(l).channel 
 
 func RefusalOf(l *kernel.Link) error { return transportOf(l).refused }
 
-func (pl *Links) NoteReachability(l *kernel.Link, err error) { pl.noteReachability(l, err) }
+func (ls *Links) NoteReachability(l *kernel.Link, err error) { ls.noteReachability(l, err) }
 
 // Reading reports whether the follower is reading the records of jobs.
 func (jf *JobFollower) Reading() bool { return jf.reading }

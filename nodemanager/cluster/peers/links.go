@@ -44,37 +44,37 @@ type Links struct {
 const DialTimeout = 15 * time.Second // limits.md: dial
 
 // Connect starts to open a link for a job, and returns the link at once.
-func (pl *Links) Connect(j *kernel.Job, node id.Node, address string) *kernel.Link {
-	return pl.startDial(newDialedLink(node, address, j))
+func (ls *Links) Connect(j *kernel.Job, node id.Node, address string) *kernel.Link {
+	return ls.startDial(newDialedLink(node, address, j))
 }
 
 // startDial starts to open a prepared link, and returns it at once.
-func (pl *Links) startDial(l *kernel.Link) *kernel.Link {
+func (ls *Links) startDial(l *kernel.Link) *kernel.Link {
 	j, node, tp := l.Job, l.Node, transportOf(l)
 	j.AddLink(l)
-	hello := pl.DescribeJob(j)
+	hello := ls.DescribeJob(j)
 	hello.ForCalls = tp.forCalls
-	self := kernel.DriverNode{Node: pl.ID, Address: pl.Config.NetworkAddress, Epoch: pl.Config.Epoch}
+	self := kernel.DriverNode{Node: ls.ID, Address: ls.Config.NetworkAddress, Epoch: ls.Config.Epoch}
 	describeDriverNode(l, hello, self)
 	hello.LinkId, hello.LacksExecutable = l.ID, j.Code.Absent != nil
-	opened := pl.Loop.GoBackground(func() {
+	opened := ls.Loop.GoBackground(func() {
 		hello.ExecutableHash = j.Code.Digest()
-		s, err := pl.dial(l, hello)
+		s, err := ls.dial(l, hello)
 		if err == nil {
-			pl.sessions.Serve(s)
+			ls.sessions.Serve(s)
 			return
 		}
-		pl.Loop.Locked(func() {
+		ls.Loop.Locked(func() {
 			j.Unlink(l)
 			tp.refused = err
 			close(tp.opened)
-			pl.BackOff(j, node)
+			ls.BackOff(j, node)
 			avoidedBy(j).noteRefusal(node, err)
 			_, refused := errors.AsType[*kernel.RefusalError](err)
 			// The driver's node refuses such a link whenever the job has ended.
 			expected := refused && tp.replacesDriverLink
-			if !pl.Loop.Closing() && !j.Ended() && !expected && !j.IsNodeJob() {
-				pl.noteReachability(l, err)
+			if !ls.Loop.Closing() && !j.Ended() && !expected && !j.IsNodeJob() {
+				ls.noteReachability(l, err)
 			}
 		})
 	})
@@ -87,17 +87,17 @@ func (pl *Links) startDial(l *kernel.Link) *kernel.Link {
 }
 
 // LinkTo returns a job's link to a node once it is open. It creates the link if there is none.
-func (pl *Links) LinkTo(ctx context.Context, j *kernel.Job, node id.Node) (*kernel.Link, error) {
-	record, err := pl.LiveNode(ctx, node)
+func (ls *Links) LinkTo(ctx context.Context, j *kernel.Job, node id.Node) (*kernel.Link, error) {
+	record, err := ls.LiveNode(ctx, node)
 	if err != nil {
 		return nil, err
 	}
 	var l *kernel.Link
-	pl.Loop.Locked(func() {
+	ls.Loop.Locked(func() {
 		if i := slices.IndexFunc(j.Links, func(l *kernel.Link) bool { return l.Node == node }); i >= 0 {
 			l = j.Links[i]
-		} else if !j.Ended() && pl.Config.Network != nil {
-			l = pl.Connect(j, node, record.GetAddress())
+		} else if !j.Ended() && ls.Config.Network != nil {
+			l = ls.Connect(j, node, record.GetAddress())
 		}
 	})
 	return awaitOpen(ctx, l)
@@ -105,23 +105,23 @@ func (pl *Links) LinkTo(ctx context.Context, j *kernel.Job, node id.Node) (*kern
 
 // LinkForCalls is LinkTo for a link that carries calls or queries. A draining node accepts it. It needs the control
 // plane only if the job has no link and address is nil.
-func (pl *Links) LinkForCalls(ctx context.Context, j *kernel.Job, node id.Node, address *string) (*kernel.Link, error) {
+func (ls *Links) LinkForCalls(ctx context.Context, j *kernel.Job, node id.Node, address *string) (*kernel.Link, error) {
 	var l *kernel.Link
-	pl.Loop.Locked(func() {
-		if l = j.LinkTo(node); l == nil && address != nil && !j.Ended() && pl.Config.Network != nil {
+	ls.Loop.Locked(func() {
+		if l = j.LinkTo(node); l == nil && address != nil && !j.Ended() && ls.Config.Network != nil {
 			l = newDialedLink(node, *address, j)
 			transportOf(l).forCalls = true
-			pl.startDial(l)
+			ls.startDial(l)
 		}
 	})
 	if l != nil || address != nil {
 		return awaitOpen(ctx, l)
 	}
-	record, err := pl.LiveNode(ctx, node)
+	record, err := ls.LiveNode(ctx, node)
 	if err != nil {
 		return nil, err
 	}
-	return pl.LinkForCalls(ctx, j, node, &record.Address)
+	return ls.LinkForCalls(ctx, j, node, &record.Address)
 }
 
 // awaitOpen waits until a link, which may be nil, is open or was refused.
@@ -139,8 +139,8 @@ func awaitOpen(ctx context.Context, l *kernel.Link) (*kernel.Link, error) {
 }
 
 // LiveNode returns the record of a node. If the node is unknown or dead, it returns a *kernel.NoNodeError.
-func (pl *Links) LiveNode(ctx context.Context, node id.Node) (*mobulav1.NodeRecord, error) {
-	resp, err := pl.Config.ControlPlane.GetRecords(ctx,
+func (ls *Links) LiveNode(ctx context.Context, node id.Node) (*mobulav1.NodeRecord, error) {
+	resp, err := ls.Config.ControlPlane.GetRecords(ctx,
 		&mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{{Table: mobulav1.Table_TABLE_NODES, Id: node[:]}}})
 	if err != nil {
 		return nil, err
@@ -153,43 +153,43 @@ func (pl *Links) LiveNode(ctx context.Context, node id.Node) (*mobulav1.NodeReco
 }
 
 // WithAddress adds the address from a node's record, unless the node is dead. The caller must not hold the lock.
-func (pl *Links) WithAddress(ctx context.Context, p peerref.Ref) (peerref.Ref, error) {
-	record, err := pl.LiveNode(ctx, p.Node)
+func (ls *Links) WithAddress(ctx context.Context, p peerref.Ref) (peerref.Ref, error) {
+	record, err := ls.LiveNode(ctx, p.Node)
 	return peerref.Ref{Node: p.Node, Address: record.GetAddress(), Epoch: p.Epoch}, err
 }
 
 // noteReachability records the result of an attempt to connect to a peer. It logs only changes, because a job tries
 // again every second.
-func (pl *Links) noteReachability(l *kernel.Link, err error) {
+func (ls *Links) noteReachability(l *kernel.Link, err error) {
 	why := ""
 	if r, ok := errors.AsType[*kernel.RefusalError](err); ok {
 		why = r.Value.GetMessage()
 	} else if err != nil {
 		why = "it cannot be reached" // The error itself contains ports and times, which change with each attempt.
 	}
-	if pl.unavailable[l.Node] == why {
+	if ls.unavailable[l.Node] == why {
 		return
 	}
 	if why == "" {
-		delete(pl.unavailable, l.Node)
-		pl.Log.Warn("a peer is available again", "node", l.Node)
+		delete(ls.unavailable, l.Node)
+		ls.Log.Warn("a peer is available again", "node", l.Node)
 		return
 	}
-	pl.unavailable[l.Node] = why
-	pl.Log.Warn("a peer is unavailable; retrying until it is declared dead", "node", l.Node, "address", l.Address,
+	ls.unavailable[l.Node] = why
+	ls.Log.Warn("a peer is unavailable; retrying until it is declared dead", "node", l.Node, "address", l.Address,
 		"job", l.Job.ID, "error", err)
 }
 
 // WhyUnavailable returns why the latest attempt to connect to a peer has failed, or "" if it has not.
-func (pl *Links) WhyUnavailable(node id.Node) string { return pl.unavailable[node] }
+func (ls *Links) WhyUnavailable(node id.Node) string { return ls.unavailable[node] }
 
 // DescribeJob returns the Hello that tells a peer how to start workers for a job.
-func (pl *Links) DescribeJob(j *kernel.Job) *mobulav1.Hello {
+func (ls *Links) DescribeJob(j *kernel.Job) *mobulav1.Hello {
 	h := &mobulav1.Hello{
 		ProtocolVersion: wire.ProtocolVersion,
-		Build:           pl.Config.Build,
+		Build:           ls.Config.Build,
 		Role:            mobulav1.Role_ROLE_NODE,
-		Pid:             int32(pl.Config.PID),
+		Pid:             int32(ls.Config.PID),
 		Language:        j.Language,
 		Program:         j.Program,
 		Namespace:       j.Namespace,
@@ -201,7 +201,7 @@ func (pl *Links) DescribeJob(j *kernel.Job) *mobulav1.Hello {
 		Unpins:          true,
 		LanguageVersion: j.Workers.Version,
 		JobId:           j.ID[:],
-		Address:         pl.Config.NetworkAddress,
+		Address:         ls.Config.NetworkAddress,
 		SendsExecutable: j.Code.Executable != nil || j.Code.Path != "" || j.Code.Absent != nil,
 		Priority:        j.Budget.Priority,
 	}
@@ -212,42 +212,42 @@ func (pl *Links) DescribeJob(j *kernel.Job) *mobulav1.Hello {
 }
 
 // dial connects to the peer of a link, and opens the link's session.
-func (pl *Links) dial(l *kernel.Link, hello *mobulav1.Hello) (*kernel.Session, error) {
-	// The stored Hello of a durable actor lacks it, so that a draining node does not restart the actor.
+func (ls *Links) dial(l *kernel.Link, hello *mobulav1.Hello) (*kernel.Session, error) {
+	// The stored Hello of a durable actor lacks Reconnects, so that a draining node does not restart the actor.
 	hello.Reconnects = l.Job.Reconnects
-	ctx, cancel := context.WithTimeout(pl.Ctx, DialTimeout)
+	ctx, cancel := context.WithTimeout(ls.Ctx, DialTimeout)
 	defer cancel()
-	ch, conn, w, err := pl.openChannel(ctx, l, hello)
+	ch, conn, w, err := ls.openChannel(ctx, l, hello)
 	if err != nil && ch != nil && ch.ConnectionLost() { // An idle connection may have been broken for a while.
-		ch, conn, w, err = pl.openChannel(ctx, l, hello)
+		ch, conn, w, err = ls.openChannel(ctx, l, hello)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := pl.awaitPredecessors(ctx, l.Job.ID, l.Node); err != nil {
+	if err := ls.awaitPredecessors(ctx, l.Job.ID, l.Node); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	s := new(kernel.Session)
 	s.Begin(conn)
-	pl.Loop.BeginEvent()
-	defer pl.Loop.Unlock()
-	if pl.Loop.Closing() || l.Job.Ended() {
+	ls.Loop.BeginEvent()
+	defer ls.Loop.Unlock()
+	if ls.Loop.Closing() || l.Job.Ended() {
 		_ = conn.Close() // No work has been sent, so an error does not matter.
 		return nil, kernel.ErrShutdown
 	}
 	// The callers of LinkTo read the link without the lock, as soon as attach has opened it.
 	RaiseCredit(l, w.GetCreditBytes(), w.GetCreditCount())
 	useChannel(l, ch)
-	if err := pl.checkChannel(l); err != nil {
+	if err := ls.checkChannel(l); err != nil {
 		_ = conn.Close() // No work has been sent, so an error does not matter.
 		return nil, err
 	}
-	pl.attach(s, l, l.Job)
-	pl.follower.onLinkOpened(l)
-	pl.noteReachability(l, nil)
+	ls.attach(s, l, l.Job)
+	ls.follower.onLinkOpened(l)
+	ls.noteReachability(l, nil)
 	avoidedBy(l.Job).noteRefusal(l.Node, nil)
-	pl.onOpened(l.Job)
-	pl.Loop.FlushEvent()
+	ls.onOpened(l.Job)
+	ls.Loop.FlushEvent()
 	return s, nil
 }
 
@@ -280,28 +280,28 @@ func greet(conn *wire.Conn, hello *mobulav1.Hello) (*mobulav1.Welcome, error) {
 }
 
 // attach opens a link, with s as its session.
-func (pl *Links) attach(s *kernel.Session, l *kernel.Link, j *kernel.Job) {
+func (ls *Links) attach(s *kernel.Session, l *kernel.Link, j *kernel.Job) {
 	l.OnOpened(s, j)
 	s.OpenAsPeer(l)
 	tp := transportOf(l)
 	// Reads from other nodes fail early, and then fall back to this client. It is closed with its link.
-	tp.bytes = kernel.NewTransferClient(pl.Shared, l.Node, l.Address, transfer.Config{Outage: pl.Config.ExtraLease})
+	tp.bytes = kernel.NewTransferClient(ls.Shared, l.Node, l.Address, transfer.Config{Outage: ls.Config.ExtraLease})
 	close(tp.opened)
-	pl.storage.OpenSession(s)
+	ls.storage.OpenSession(s)
 }
 
 // OnClosed ends a link whose session has closed, and fails its open queries. The job then avoids the peer for a while.
-func (pl *Links) OnClosed(l *kernel.Link) {
+func (ls *Links) OnClosed(l *kernel.Link) {
 	l.OnClosed()
 	tp := transportOf(l)
 	close(tp.closed)
-	pl.BackOff(l.Job, l.Node)
+	ls.BackOff(l.Job, l.Node)
 	for _, answer := range tp.queries.waiting {
 		close(answer)
 	}
 }
 
 // StopPulls fails the pulls that read from the peer of a closed link.
-func (pl *Links) StopPulls(l *kernel.Link) {
-	pl.Loop.GoBackground(func() { _ = transportOf(l).bytes.Close() }) // Close waits for the pulls, and never fails.
+func (ls *Links) StopPulls(l *kernel.Link) {
+	ls.Loop.GoBackground(func() { _ = transportOf(l).bytes.Close() }) // Close waits for the pulls, and never fails.
 }

@@ -17,13 +17,13 @@ const actorDialTimeout = 5 * time.Second
 // ToOwnerAndHost yields a job's link to the owner in an actor's record, and then its link to the node that runs the
 // actor. It leaves out this node, and yields once if the owner runs the actor. It opens each link only when the caller
 // gets to it, and yields an error if that fails. The caller must not hold the lock.
-func (pl *Links) ToOwnerAndHost(
+func (ls *Links) ToOwnerAndHost(
 	ctx context.Context, j *kernel.Job, a *mobulav1.ActorRecord,
 ) iter.Seq2[*kernel.Link, error] {
 	return func(yield func(*kernel.Link, error) bool) {
-		for _, node := range ownerAndHost(a, pl.ID) {
+		for _, node := range ownerAndHost(a, ls.ID) {
 			opening, cancel := context.WithTimeout(ctx, actorDialTimeout)
-			l, err := pl.LinkForCalls(opening, j, node, nil)
+			l, err := ls.LinkForCalls(opening, j, node, nil)
 			if cancel(); !yield(l, err) {
 				return
 			}

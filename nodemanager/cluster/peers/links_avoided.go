@@ -23,13 +23,13 @@ type avoidedNodes struct {
 func avoidedBy(j *kernel.Job) *avoidedNodes { return kernel.StateOf[avoidedNodes](&j.Avoided) }
 
 // BackOff makes a job avoid a node for the duration of nodeBackoff.
-func (pl *Links) BackOff(j *kernel.Job, node id.Node) {
+func (ls *Links) BackOff(j *kernel.Job, node id.Node) {
 	avoided := avoidedBy(j)
 	if avoided.unavailableUntil == nil {
 		avoided.unavailableUntil = make(map[id.Node]int64)
 	}
-	maps.DeleteFunc(avoided.unavailableUntil, func(_ id.Node, until int64) bool { return until < pl.Loop.Now() })
-	avoided.unavailableUntil[node] = pl.Loop.Now() + int64(nodeBackoff)
+	maps.DeleteFunc(avoided.unavailableUntil, func(_ id.Node, until int64) bool { return until < ls.Loop.Now() })
+	avoided.unavailableUntil[node] = ls.Loop.Now() + int64(nodeBackoff)
 }
 
 // Avoids reports whether a job does not try to connect to a node for now.

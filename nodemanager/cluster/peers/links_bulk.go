@@ -14,29 +14,29 @@ type bulkClient struct {
 }
 
 // BulkClient returns the client that reads values from a node.
-func (pl *Links) BulkClient(node id.Node, address string) *transfer.Client {
-	if c, ok := pl.bulk[node]; ok && c.address == address {
+func (ls *Links) BulkClient(node id.Node, address string) *transfer.Client {
+	if c, ok := ls.bulk[node]; ok && c.address == address {
 		return c.client
 	}
-	pl.dropBulkClient(node)
-	c := pl.TransferClient(node, address)
-	pl.bulk[node] = bulkClient{address: address, client: c}
+	ls.dropBulkClient(node)
+	c := ls.TransferClient(node, address)
+	ls.bulk[node] = bulkClient{address: address, client: c}
 	return c
 }
 
 // dropBulkClient closes the client for a node, which fails the pulls that read from it.
-func (pl *Links) dropBulkClient(node id.Node) {
-	if c, ok := pl.bulk[node]; ok && pl.Loop.GoBackground(func() { _ = c.client.Close() }) { // Close never fails.
-		delete(pl.bulk, node)
+func (ls *Links) dropBulkClient(node id.Node) {
+	if c, ok := ls.bulk[node]; ok && ls.Loop.GoBackground(func() { _ = c.client.Close() }) { // Close never fails.
+		delete(ls.bulk, node)
 	}
 }
 
 // CloseBulkClients closes all clients that BulkClient has returned. It is called without the lock, after all pulls have
 // ended.
-func (pl *Links) CloseBulkClients() {
-	pl.Loop.Lock()
-	clients := maps.Clone(pl.bulk)
-	pl.Loop.Unlock()
+func (ls *Links) CloseBulkClients() {
+	ls.Loop.Lock()
+	clients := maps.Clone(ls.bulk)
+	ls.Loop.Unlock()
 	for _, c := range clients {
 		_ = c.client.Close() // Close never fails.
 	}

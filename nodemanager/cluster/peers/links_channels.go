@@ -13,29 +13,29 @@ import (
 )
 
 // OpenPool creates the pool whose channels carry the links. It is called once, before the node starts.
-func (pl *Links) OpenPool(serve func(*channel.Channel)) *channel.Pool {
+func (ls *Links) OpenPool(serve func(*channel.Channel)) *channel.Pool {
 	pool := channel.NewPool(channel.Config{
-		Node: pl.ID, Epoch: pl.Config.Epoch, RawSyscalls: pl.Config.OwnProcess, Serve: serve,
+		Node: ls.ID, Epoch: ls.Config.Epoch, RawSyscalls: ls.Config.OwnProcess, Serve: serve,
 		Dial: func(ctx context.Context, node id.Node, address string) (net.Conn, error) {
-			return kernel.DialPeer(ctx, pl.Shared, node, address, kernel.ProtocolSession)
+			return kernel.DialPeer(ctx, ls.Shared, node, address, kernel.ProtocolSession)
 		},
 		Fenced: func() error {
-			if kernel.LeaseIsOver(pl.Shared) {
+			if kernel.LeaseIsOver(ls.Shared) {
 				return kernel.ErrLeaseOver
 			}
 			return nil
 		},
 	})
-	pl.channels, pl.nodeJob = pool, newNodeJob(pl.Shared)
+	ls.channels, ls.nodeJob = pool, newNodeJob(ls.Shared)
 	return pool
 }
 
 // openChannel opens a channel for a link, and returns it with the peer's Welcome. If the peer sends none, it closes the
 // channel, but still returns it.
-func (pl *Links) openChannel(
+func (ls *Links) openChannel(
 	ctx context.Context, l *kernel.Link, hello *mobulav1.Hello,
 ) (*channel.Channel, *wire.Conn, *mobulav1.Welcome, error) {
-	ch, err := pl.channels.Open(ctx, l.Node, l.Address)
+	ch, err := ls.channels.Open(ctx, l.Node, l.Address)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -54,15 +54,15 @@ func (pl *Links) openChannel(
 // awaitPredecessors waits until this node has handled the end of each of a job's links to a node whose channel has
 // ended. Work from such a link could otherwise start after later work, and the end of a driver link could stop the work
 // of its successor.
-func (pl *Links) awaitPredecessors(ctx context.Context, jid id.Job, node id.Node) error {
+func (ls *Links) awaitPredecessors(ctx context.Context, jid id.Job, node id.Node) error {
 	var ended []*kernel.Link
-	pl.Loop.Lock()
-	if j := pl.jobs.Get(jid); j != nil {
+	ls.Loop.Lock()
+	if j := ls.jobs.Get(jid); j != nil {
 		ended = slices.DeleteFunc(slices.Clone(j.Links), func(l *kernel.Link) bool {
 			return l.Node != node || l.Session == nil || transportOf(l).channel.Ended() == nil
 		})
 	}
-	pl.Loop.Unlock()
+	ls.Loop.Unlock()
 	for _, l := range ended {
 		select {
 		case <-transportOf(l).closed:

@@ -28,28 +28,28 @@ func newNodeJob(sh *kernel.Shared) *kernel.Job {
 }
 
 // NodeLinks returns the record to which the node links belong. It needs no lock.
-func (pl *Links) NodeLinks() *kernel.Job { return pl.nodeJob }
+func (ls *Links) NodeLinks() *kernel.Job { return ls.nodeJob }
 
 // attachNodeLink opens a node link that a peer has dialed.
-func (pl *Links) attachNodeLink(s *kernel.Session, l *kernel.Link) {
-	pl.nodeJob.AddLink(l)
-	pl.attach(s, l, pl.nodeJob)
+func (ls *Links) attachNodeLink(s *kernel.Session, l *kernel.Link) {
+	ls.nodeJob.AddLink(l)
+	ls.attach(s, l, ls.nodeJob)
 }
 
 // AskNode sends a query over the node link to a peer, and returns that link with the reply. It stops waiting for a new
 // link when opening ends, but it always waits for the reply, which may come with holds. The caller must not hold the
 // lock.
-func (pl *Links) AskNode(
+func (ls *Links) AskNode(
 	opening context.Context, p peerref.Ref, q *mobulav1.Query,
 ) (*kernel.Link, *mobulav1.Reply, error) {
-	l, err := pl.LinkForCalls(opening, pl.nodeJob, p.Node, &p.Address)
+	l, err := ls.LinkForCalls(opening, ls.nodeJob, p.Node, &p.Address)
 	if err != nil {
 		return nil, nil, err
 	}
 	if epoch := l.Ref().Epoch; epoch != p.Epoch {
 		return nil, nil, fmt.Errorf("%s has started again with epoch %d", l.Name(), epoch)
 	}
-	r, err := pl.Ask(pl.Ctx, l, q)
+	r, err := ls.Ask(ls.Ctx, l, q)
 	if e := r.GetError(); e != nil {
 		err = fmt.Errorf("%s has refused a query: %s", l.Name(), e.GetMessage())
 	}

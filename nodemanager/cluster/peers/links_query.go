@@ -18,18 +18,18 @@ type sentQueries struct {
 }
 
 // Ask sends a query over a link and waits for the reply. It sets the id of q.
-func (pl *Links) Ask(ctx context.Context, l *kernel.Link, q *mobulav1.Query) (*mobulav1.Reply, error) {
-	return pl.askIf(ctx, l, q, func() bool { return true })
+func (ls *Links) Ask(ctx context.Context, l *kernel.Link, q *mobulav1.Query) (*mobulav1.Reply, error) {
+	return ls.askIf(ctx, l, q, func() bool { return true })
 }
 
 // askIf is Ask, but fails unless wanted returns true. It calls wanted under the lock, in the event that sends the
 // query.
-func (pl *Links) askIf(
+func (ls *Links) askIf(
 	ctx context.Context, l *kernel.Link, q *mobulav1.Query, wanted func() bool,
 ) (*mobulav1.Reply, error) {
 	answer := make(chan *mobulav1.Reply, 1)
 	queries := &transportOf(l).queries
-	pl.Loop.Locked(func() {
+	ls.Loop.Locked(func() {
 		if l.Session == nil || !wanted() {
 			close(answer)
 			return
@@ -40,7 +40,7 @@ func (pl *Links) askIf(
 		queries.last++
 		q.Id = queries.last
 		queries.waiting[q.GetId()] = answer
-		pl.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_QUERY, q)
+		ls.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_QUERY, q)
 	})
 	select {
 	case r := <-answer:
@@ -49,15 +49,15 @@ func (pl *Links) askIf(
 		}
 		return r, nil
 	case <-ctx.Done():
-		pl.Loop.Locked(func() { delete(queries.waiting, q.GetId()) })
+		ls.Loop.Locked(func() { delete(queries.waiting, q.GetId()) })
 		return nil, context.Cause(ctx)
 	}
 }
 
 // AskThen is Ask without a time limit. It calls then under the lock, in the event that handles the reply.
-func (pl *Links) AskThen(l *kernel.Link, q *mobulav1.Query, then func(*mobulav1.Reply)) error {
+func (ls *Links) AskThen(l *kernel.Link, q *mobulav1.Query, then func(*mobulav1.Reply)) error {
 	queries := &transportOf(l).queries
-	_, err := pl.askIf(pl.Ctx, l, q, func() bool {
+	_, err := ls.askIf(ls.Ctx, l, q, func() bool {
 		if queries.then == nil {
 			queries.then = make(map[uint64]func(*mobulav1.Reply))
 		}
@@ -68,7 +68,7 @@ func (pl *Links) AskThen(l *kernel.Link, q *mobulav1.Query, then func(*mobulav1.
 }
 
 // OnReply passes a peer's reply to the goroutine that waits for it.
-func (pl *Links) OnReply(s *kernel.Session, m *mobulav1.Reply) error {
+func (ls *Links) OnReply(s *kernel.Session, m *mobulav1.Reply) error {
 	queries := &transportOf(s.Link).queries
 	if then := queries.then[m.GetId()]; then != nil {
 		delete(queries.then, m.GetId())
@@ -86,10 +86,10 @@ const CallTimeout = 5 * time.Second // limits.md: orphanAnswer
 
 // Call sends a request over a link, and waits for the answer for at most CallTimeout. An error in the reply is returned
 // as an error. The caller must not hold the lock.
-func (pl *Links) Call(ctx context.Context, l *kernel.Link, m *mobulav1.PeerRequest) (*mobulav1.PeerAnswer, error) {
+func (ls *Links) Call(ctx context.Context, l *kernel.Link, m *mobulav1.PeerRequest) (*mobulav1.PeerAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	reply, err := pl.Ask(ctx, l, kernel.PeerQuery(m))
+	reply, err := ls.Ask(ctx, l, kernel.PeerQuery(m))
 	if e := reply.GetError(); e != nil {
 		return nil, errors.New(e.GetMessage())
 	}

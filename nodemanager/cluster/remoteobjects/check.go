@@ -4,16 +4,16 @@ import (
 	"fmt"
 
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/location"
+	"github.com/mobula-dev/mobula/nodemanager/objectpull"
 	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
 )
 
 // Check compares the tracked values with the directory and with the remote objects. They agree at the end of every
 // event.
-func (lt *Locations) Check() error {
-	for oid, t := range lt.byID {
-		local, upstream := t.state.State() == location.Local, lt.remote.UpstreamOf(t.object)
-		switch err := location.Check(t.state); {
+func (lc *Locations) Check() error {
+	for oid, t := range lc.byID {
+		local, upstream := t.state.State() == objectpull.Local, lc.remote.UpstreamOf(t.object)
+		switch err := objectpull.Check(t.state); {
 		case err != nil:
 			return fmt.Errorf("object %v: %w", oid, err)
 		case !t.object.Live() || t.object.Value() != t.value:
@@ -27,8 +27,8 @@ func (lt *Locations) Check() error {
 
 // ReturnEmptySegments gives the store the empty segments that are kept for later pulls, so that a check for leftovers
 // finds only the segments that are in use. It is called without the lock.
-func (lt *Locations) ReturnEmptySegments() error {
-	_, err := lt.puller.Segments().Trim(0)
+func (lc *Locations) ReturnEmptySegments() error {
+	_, err := lc.puller.Segments().Trim(0)
 	return err
 }
 

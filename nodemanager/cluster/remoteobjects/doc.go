@@ -1,9 +1,9 @@
 // Package remoteobjects holds objects across nodes, and pulls their bytes.
 //
 // [Table] tracks the objects that a peer owns or stores, and decides when a value is pulled. [Locations] runs the pulls
-// from the sources that package location chooses, and serves bytes to other nodes. [Lenders] and [HoldKeeper] keep the
-// holds that must last, and [CopyFinder] searches for a copy of a lost value. [Lineage] writes the records from which
-// another node can take an object over. [Aliases] tells peers which handles stand for another actor.
+// from the sources that package objectpull chooses, and serves bytes to other nodes. [Lenders] and [HoldKeeper] keep
+// the holds that must last, and [CopyFinder] searches for a copy of a lost value. [Lineage] writes the records from
+// which another node can take an object over. [Aliases] tells peers which handles stand for another actor.
 //
 // The table calls three components of higher packages: a [LossHandler], a [CapacityReporter] and a [HoldMover].
 //

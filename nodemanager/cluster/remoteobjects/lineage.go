@@ -78,28 +78,28 @@ func (*Lineage) HasAny(j *kernel.Job) bool { return lineageOf(j).records.Len() >
 
 // persist writes the records of the refs in a result that goes towards the driver's node. If any of them is not
 // committed yet, later frames on l wait for that. The record may have been written before, for another peer or result.
-func (lr *Lineage) persist(l *kernel.Link, refs []*ownership.Object) {
+func (lg *Lineage) persist(l *kernel.Link, refs []*ownership.Object) {
 	if j := l.Job; j.DriverLink == nil || l != j.DriverLink && l.Node != j.DriverNode.Node {
 		return
 	}
 	var latest uint64
 	for _, o := range refs {
-		latest = max(latest, lr.Write(o).Change())
+		latest = max(latest, lg.Write(o).Change())
 	}
-	if latest > lr.recorder.Committed() {
-		lr.barrier.Hold(l.Session)
+	if latest > lg.recorder.Committed() {
+		lg.barrier.Hold(l.Session)
 	}
 }
 
 // OnHeld writes the records of the objects whose refs a peer keeps.
-func (lr *Lineage) OnHeld(m *mobulav1.Hold) error {
+func (lg *Lineage) OnHeld(m *mobulav1.Hold) error {
 	ids, err := id.Objects(m.GetObjectIds())
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
 	for oid := range ids {
-		if o := lr.Dir.Lookup(oid); o != nil && !m.GetReads() {
-			lr.Write(o)
+		if o := lg.Dir.Lookup(oid); o != nil && !m.GetReads() {
+			lg.Write(o)
 		}
 	}
 	return nil
@@ -107,14 +107,14 @@ func (lr *Lineage) OnHeld(m *mobulav1.Hold) error {
 
 // Write writes the record of an object that this node owns, or of an actor that it runs. It returns the record, or nil
 // if the object gets none.
-func (lr *Lineage) Write(o *ownership.Object) *ownertransfer.Record {
+func (lg *Lineage) Write(o *ownership.Object) *ownertransfer.Record {
 	j, t := kernel.JobOf(o), kernel.TaskOfObject(o)
 	if j == nil || j.Ended() || !ownedHere(j, o) && !IsHandleOfLocal(o) || !mayOutliveNode(j, t) && !isPutOfWorker(o) {
 		return nil
 	}
-	r := lr.recordOf(j, o, lineageValueMax, ownertransfer.DepthMax)
+	r := lg.recordOf(j, o, lineageValueMax, ownertransfer.DepthMax)
 	if r != nil {
-		lineageOf(j).records.Write(recordStore{lr, j}, r)
+		lineageOf(j).records.Write(recordStore{lg, j}, r)
 	} else if t != nil {
 		if need := pendingNeed(t); need != nil {
 			lineageOf(j).postpone(o, need)
@@ -154,10 +154,10 @@ func isPutOfWorker(o *ownership.Object) bool {
 }
 
 // isHeldByPeer reports whether another node holds an object.
-func (lr *Lineage) isHeldByPeer(o *ownership.Object) bool {
+func (lg *Lineage) isHeldByPeer(o *ownership.Object) bool {
 	holders, _ := o.Holders()
 	return slices.ContainsFunc(holders, func(number ownership.Session) bool {
-		s := lr.Loop.Session(number)
+		s := lg.Loop.Session(number)
 		return s != nil && s.Link != nil
 	})
 }
@@ -165,60 +165,60 @@ func (lr *Lineage) isHeldByPeer(o *ownership.Object) bool {
 // TaskFinished creates the records of a task's large results while the task still has its spec. It revokes the records
 // of results that are errors, because a task that has failed or was cancelled must not run again. A small result that a
 // peer holds replaces the spec.
-func (lr *Lineage) TaskFinished(t *kernel.Task) {
+func (lg *Lineage) TaskFinished(t *kernel.Task) {
 	j := t.Template.Job
-	if lr.Config.Network == nil || t.ForwardedHere() || !mayOutliveNode(j, t) {
+	if lg.Config.Network == nil || t.ForwardedHere() || !mayOutliveNode(j, t) {
 		return
 	}
 	for o := range t.Results {
 		switch v := o.Value(); {
 		case v == nil || !o.Live():
 		case v.Failed:
-			lr.Revoke(j, o.ID)
+			lg.Revoke(j, o.ID)
 		case v.Stored || v.Size > lineageValueMax:
-			lr.recordOf(j, o, 0, ownertransfer.DepthMax)
-		case !IsHandleOfLocal(o) && lr.isHeldByPeer(o):
+			lg.recordOf(j, o, 0, ownertransfer.DepthMax)
+		case !IsHandleOfLocal(o) && lg.isHeldByPeer(o):
 			if r := lineageOf(j).records.Get(o.ID); r != nil && r.Replaceable() {
-				lr.Revoke(j, o.ID)
+				lg.Revoke(j, o.ID)
 			}
-			lr.Write(o)
+			lg.Write(o)
 		}
 		for waiting := range lineageOf(j).takePostponed(o) {
-			if lr.Dir.Lookup(waiting.ID) == waiting {
-				lr.Write(waiting)
+			if lg.Dir.Lookup(waiting.ID) == waiting {
+				lg.Write(waiting)
 			}
 		}
 	}
 }
 
 // ObjectFreed drops a freed object's reference to its record.
-func (lr *Lineage) ObjectFreed(o *ownership.Object) {
-	if j := kernel.JobOf(o); j != nil && lr.HasAny(j) {
-		lr.release(j, o.ID)
+func (lg *Lineage) ObjectFreed(o *ownership.Object) {
+	if j := kernel.JobOf(o); j != nil && lg.HasAny(j) {
+		lg.release(j, o.ID)
 	}
 }
 
 // Revoke removes the record of an object, even if other records depend on it.
-func (lr *Lineage) Revoke(j *kernel.Job, oid id.Object) {
+func (lg *Lineage) Revoke(j *kernel.Job, oid id.Object) {
 	if records := &lineageOf(j).records; records.Get(oid) != nil {
 		before := records.Bytes()
-		records.Revoke(recordStore{lr, j}, oid)
+		records.Revoke(recordStore{lg, j}, oid)
 		j.Lineage.RefundRecord(before - records.Bytes())
 	}
 }
 
 // release drops the reference with which a record was created.
-func (lr *Lineage) release(j *kernel.Job, oid id.Object) {
+func (lg *Lineage) release(j *kernel.Job, oid id.Object) {
 	if records := &lineageOf(j).records; records.Get(oid) != nil {
 		before := records.Bytes()
-		records.Release(recordStore{lr, j}, oid)
+		records.Release(recordStore{lg, j}, oid)
 		j.Lineage.RefundRecord(before - records.Bytes())
 	}
 }
 
 // recordOf returns the record of an object, and creates it if necessary. It returns nil if the object cannot have a
 // record. An inline value of at most valueMax bytes is recorded directly. depth limits the chain of new records.
-func (lr *Lineage) recordOf(j *kernel.Job, o *ownership.Object, valueMax uint64, depth int) *ownertransfer.Record {
+func (lg *Lineage) recordOf(j *kernel.Job, o *ownership.Object, valueMax uint64, depth int) *ownertransfer.Record {
 	r := lineageOf(j).records.Get(o.ID)
 	if r != nil || depth == 0 || kernel.JobOf(o) != j {
 		return r
@@ -230,25 +230,25 @@ func (lr *Lineage) recordOf(j *kernel.Job, o *ownership.Object, valueMax uint64,
 		// gets none, because the new owner would not have the checkpoint.
 		if a := t.Target(); a != nil && a.State() != lifecycle.Dead && a.Movable() && !a.Detached() &&
 			a.Checkpoint.Saved == nil {
-			r = lr.addTaskRecord(o.ID, t.Template, withLifetime(a.Spec.Raw, t), a.Spec.Refs, depth)
+			r = lg.addTaskRecord(o.ID, t.Template, withLifetime(a.Spec.Raw, t), a.Spec.Refs, depth)
 			a.Lineage.RecordAttempted(r != nil)
 		}
 	case kernel.IsBorrowed(o) && kernel.MayBeHandle(o) && v.Size <= handleValueMax:
 		// A handle needs a hold, and not just its value.
-	case v != nil && !v.Stored && v.Size <= valueMax && !lr.overflow.OnDisk(v):
-		r = lr.addRecord(j, o.ID, &mobulav1.Will{Value: lr.overflow.Encoded(o)}, nil, v.Refs, depth)
+	case v != nil && !v.Stored && v.Size <= valueMax && !lg.overflow.OnDisk(v):
+		r = lg.addRecord(j, o.ID, &mobulav1.Will{Value: lg.overflow.Encoded(o)}, nil, v.Refs, depth)
 	case t != nil && isRepeatable(t):
-		r = lr.addTaskRecord(o.ID, t.Template, lr.specOf(t), t.Refs, depth)
+		r = lg.addTaskRecord(o.ID, t.Template, lg.specOf(t), t.Refs, depth)
 	}
 	return r
 }
 
 // specOf returns the spec from which a new owner would run a function task. It counts the attempts so far.
-func (lr *Lineage) specOf(t *kernel.Task) []byte {
+func (lg *Lineage) specOf(t *kernel.Task) []byte {
 	if t.Attempt() == 1 {
 		return withLifetime(t.Raw, t)
 	}
-	attempts := lr.Lifecycle.Routing().Attempts(&t.Task)
+	attempts := lg.Lifecycle.Routing().Attempts(&t.Task)
 	return kernel.AppendToSpec(withLifetime(t.Raw, t), &mobulav1.Submit{Attempts: attempts})
 }
 
@@ -262,7 +262,7 @@ func withLifetime(spec []byte, t *kernel.Task) []byte {
 
 // addTaskRecord creates the record of a task's result or an actor's handle, and the record of the template if there is
 // none.
-func (lr *Lineage) addTaskRecord(
+func (lg *Lineage) addTaskRecord(
 	oid id.Object, t *kernel.Template, spec []byte, refs []*ownership.Object, depth int,
 ) *ownertransfer.Record {
 	j, templateID := t.Job, ownertransfer.TemplateID(t.Job.ID, t.Key)
@@ -274,28 +274,28 @@ func (lr *Lineage) addTaskRecord(
 		}
 		m := proto.CloneOf(t.Frame)
 		m.Id = 0
-		if templateRecord = lr.addRecord(j, templateID, &mobulav1.Will{Template: kernel.MustEncode(m)}, nil, code,
+		if templateRecord = lg.addRecord(j, templateID, &mobulav1.Will{Template: kernel.MustEncode(m)}, nil, code,
 			depth); templateRecord == nil {
 			return nil
 		}
-		defer lr.release(j, templateID)
+		defer lg.release(j, templateID)
 	}
-	return lr.addRecord(j, oid, &mobulav1.Will{Submit: spec, Needs: templateID[:], JobId: j.ID[:]},
+	return lg.addRecord(j, oid, &mobulav1.Will{Submit: spec, Needs: templateID[:], JobId: j.ID[:]},
 		[]*ownertransfer.Record{templateRecord}, refs, depth)
 }
 
 // addRecord creates a record that depends on needs, and the records of the objects that it refers to. It names the
 // owners of those that other nodes own. It returns nil if the record exceeds a limit, or if a task would lack an object
 // that is lost with this node.
-func (lr *Lineage) addRecord(
+func (lg *Lineage) addRecord(
 	j *kernel.Job, oid id.Object, m *mobulav1.Will, needs []*ownertransfer.Record, refs []*ownership.Object, depth int,
 ) *ownertransfer.Record {
 	var owners ObjectGroups
 	for _, o := range refs {
 		m.Needs = append(m.Needs, o.ID[:]...)
-		if r := lr.recordOf(j, o, objects.InlineMax, depth-1); r != nil {
+		if r := lg.recordOf(j, o, objects.InlineMax, depth-1); r != nil {
 			needs = append(needs, r)
-		} else if owner := lr.remote.OwnerElsewhere(o); owner.Known() {
+		} else if owner := lg.remote.OwnerElsewhere(o); owner.Known() {
 			owners.Add(owner, o.ID)
 		} else if depth == 1 || ownedHere(j, o) && len(m.GetValue()) == 0 && !IsHandleOfLocal(o) {
 			return nil

@@ -24,39 +24,39 @@ func CountedInRecord(t *kernel.Task) bool {
 // AfterCount calls start in a later event, once the counts of all retries are committed. It waits for longer than a
 // lease, so a node that is cut off from the servers stops first. Only a cluster without a majority reaches that limit,
 // and its tasks then continue.
-func (lr *Lineage) AfterCount(start func()) {
-	lr.Loop.GoBackground(func() {
-		ctx, cancel := context.WithTimeout(lr.Ctx, lr.Limits.Answer)
+func (lg *Lineage) AfterCount(start func()) {
+	lg.Loop.GoBackground(func() {
+		ctx, cancel := context.WithTimeout(lg.Ctx, lg.Limits.Answer)
 		defer cancel()
-		_ = lr.recorder.Flush(ctx) // The retry starts in any case.
-		lr.Loop.Locked(start)
+		_ = lg.recorder.Flush(ctx) // The retry starts in any case.
+		lg.Loop.Locked(start)
 	})
 }
 
 // TaskRepeated is OnRetry for a reconstruction that has not been scheduled. It makes the reconstruction wait until it
 // is counted.
-func (lr *Lineage) TaskRepeated(run *kernel.Task) {
-	if !lr.HasAny(run.Template.Job) {
+func (lg *Lineage) TaskRepeated(run *kernel.Task) {
+	if !lg.HasAny(run.Template.Job) {
 		return
 	}
-	if lr.OnRetry(run); CountedInRecord(run) {
-		lr.AwaitCount(run)
+	if lg.OnRetry(run); CountedInRecord(run) {
+		lg.AwaitCount(run)
 	}
 }
 
 // AwaitCount makes a task that has not been scheduled wait as if for one more argument, until the counts of this event
 // are committed.
-func (lr *Lineage) AwaitCount(t *kernel.Task) {
+func (lg *Lineage) AwaitCount(t *kernel.Task) {
 	t.Await()
-	lr.AfterCount(func() {
-		lr.Lifecycle.ArgResolved(&t.Task, false, lr.Loop.Now())
-		lr.Loop.ApplyLifecycleEffects()
+	lg.AfterCount(func() {
+		lg.Lifecycle.ArgResolved(&t.Task, false, lg.Loop.Now())
+		lg.Loop.ApplyLifecycleEffects()
 	})
 }
 
 // OnRetry tells a new owner how many retries a task has left. After the last retry it revokes the task's records,
 // because a new owner would run the task once more.
-func (lr *Lineage) OnRetry(t *kernel.Task) {
+func (lg *Lineage) OnRetry(t *kernel.Task) {
 	if t.Target() != nil || t.MaxRetries() < 0 {
 		return
 	}
@@ -64,9 +64,9 @@ func (lr *Lineage) OnRetry(t *kernel.Task) {
 	t.Extend().Recorded = CountedInRecord(t)
 	for o := range t.Original().Results {
 		if records := &lineageOf(j).records; !t.HasRetries() {
-			lr.Revoke(j, o.ID)
+			lg.Revoke(j, o.ID)
 		} else if before := records.Bytes(); records.Get(o.ID) != nil && t.Raw != nil {
-			records.SetSpec(recordStore{lr, j}, o.ID, lr.specOf(t))
+			records.SetSpec(recordStore{lg, j}, o.ID, lg.specOf(t))
 			j.Lineage.ChargeRecord(records.Bytes() - before)
 		}
 	}
@@ -74,12 +74,12 @@ func (lr *Lineage) OnRetry(t *kernel.Task) {
 
 // CountReplay counts the attempt of a task that this node has replayed, in the lost node's record of a result. If this
 // node is lost too, a holder that has not heard of it yet finds that record.
-func (lr *Lineage) CountReplay(t *kernel.Task, lost peerref.Ref, oid id.Object, record *mobulav1.Will) {
+func (lg *Lineage) CountReplay(t *kernel.Task, lost peerref.Ref, oid id.Object, record *mobulav1.Will) {
 	if t.Target() != nil || t.Done() || t.MaxRetries() < 0 {
 		return
 	}
-	if lr.queueDelete(ownertransfer.Key{Owner: lost.Node}, oid, ownertransfer.Encode(record)); t.HasRetries() {
-		record.Submit = lr.specOf(t)
-		lr.queuePut(t.Template.Job, lost.Record(), oid, ownertransfer.Encode(record))
+	if lg.queueDelete(ownertransfer.Key{Owner: lost.Node}, oid, ownertransfer.Encode(record)); t.HasRetries() {
+		record.Submit = lg.specOf(t)
+		lg.queuePut(t.Template.Job, lost.Record(), oid, ownertransfer.Encode(record))
 	}
 }

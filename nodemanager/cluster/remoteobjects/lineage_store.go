@@ -30,42 +30,42 @@ func (s recordStore) Delete(oid id.Object, encoded []byte) {
 	s.records.queueDelete(s.records.key(), oid, encoded)
 }
 
-func (lr *Lineage) storeAvailable() bool { return lr.recorder.Available() }
+func (lg *Lineage) storeAvailable() bool { return lg.recorder.Available() }
 
 // lastChange returns the number of the command that has the last queued entry.
-func (lr *Lineage) lastChange() uint64 { return lr.recorder.Queued() }
+func (lg *Lineage) lastChange() uint64 { return lg.recorder.Queued() }
 
 // key names the records of this node.
-func (lr *Lineage) key() ownertransfer.Key { return ownertransfer.Key{Owner: lr.ID} }
+func (lg *Lineage) key() ownertransfer.Key { return ownertransfer.Key{Owner: lg.ID} }
 
 // queuePut queues the pieces of a record for the control plane.
-func (lr *Lineage) queuePut(j *kernel.Job, owner *mobulav1.NodeRef, oid id.Object, encoded []byte) {
+func (lg *Lineage) queuePut(j *kernel.Job, owner *mobulav1.NodeRef, oid id.Object, encoded []byte) {
 	for key, piece := range (ownertransfer.Key{Owner: id.Node(owner.GetNodeId())}).Pieces(oid, encoded) {
-		lr.queueEntry(j, owner, key, piece)
+		lg.queueEntry(j, owner, key, piece)
 	}
 }
 
 // queueEntry queues one entry of the lineage table. It adds the entry to the last queued command if that has room.
-func (lr *Lineage) queueEntry(j *kernel.Job, owner *mobulav1.NodeRef, key, value []byte) {
-	lr.jobs.RecordRemoteStart(j)
-	c := lr.recorder.Last().GetPutLineage()
+func (lg *Lineage) queueEntry(j *kernel.Job, owner *mobulav1.NodeRef, key, value []byte) {
+	lg.jobs.RecordRemoteStart(j)
+	c := lg.recorder.Last().GetPutLineage()
 	if c == nil || len(c.Records) == ownertransfer.BatchPieces || id.Job(c.Records[0].GetJobId()) != j.ID {
 		c = new(mobulav1.PutLineage)
-		lr.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutLineage{PutLineage: c}}, nil)
+		lg.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_PutLineage{PutLineage: c}}, nil)
 	}
 	c.Records = append(c.Records, &mobulav1.LineageRecord{TaskId: key, JobId: j.ID[:], Spec: value, Owner: owner})
 }
 
 // Claim asks to become the owner of an object of a lost node. The claim lasts as long as job j, unless a full table
 // evicts it.
-func (lr *Lineage) Claim(j *kernel.Job, lost peerref.Ref, oid id.Object) {
-	self := peerref.Ref{Node: lr.ID, Address: lr.Config.NetworkAddress, Epoch: lr.Config.Epoch}
-	lr.queueEntry(j, lost.Record(), ownertransfer.Key{Owner: lost.Node}.Claim(oid), kernel.MustEncode(self.Encode()))
+func (lg *Lineage) Claim(j *kernel.Job, lost peerref.Ref, oid id.Object) {
+	self := peerref.Ref{Node: lg.ID, Address: lg.Config.NetworkAddress, Epoch: lg.Config.Epoch}
+	lg.queueEntry(j, lost.Record(), ownertransfer.Key{Owner: lost.Node}.Claim(oid), kernel.MustEncode(self.Encode()))
 }
 
 // Winners returns the new owners of some objects of a lost node, once this node's claims are committed. A claim for an
 // object comes before one for its task. The caller must not hold the lock.
-func (lr *Lineage) Winners(
+func (lg *Lineage) Winners(
 	ctx context.Context, lost id.Node, ids []id.Object,
 ) (map[id.Object]peerref.Ref, error) {
 	var keys [][]byte
@@ -76,10 +76,10 @@ func (lr *Lineage) Winners(
 		}
 		keys, of = append(keys, ownertransfer.Key{Owner: lost}.Claim(oid)), append(of, oid)
 	}
-	if err := lr.recorder.Flush(ctx); err != nil {
+	if err := lg.recorder.Flush(ctx); err != nil {
 		return nil, err
 	}
-	entries, err := lr.fetch(ctx, keys)
+	entries, err := lg.fetch(ctx, keys)
 	winners := make(map[id.Object]peerref.Ref)
 	for i, entry := range entries {
 		if m := new(mobulav1.PeerAddress); len(entry) > 0 && m.UnmarshalVT(entry) == nil {
@@ -91,36 +91,36 @@ func (lr *Lineage) Winners(
 
 // queueDelete queues the deletion of a record. If this node is closing, the record stays until the job ends, because
 // other nodes are about to read it.
-func (lr *Lineage) queueDelete(k ownertransfer.Key, oid id.Object, encoded []byte) {
-	if lr.Loop.Closing() {
+func (lg *Lineage) queueDelete(k ownertransfer.Key, oid id.Object, encoded []byte) {
+	if lg.Loop.Closing() {
 		return
 	}
 	for key := range k.Pieces(oid, encoded) {
-		c := lr.recorder.Last().GetDeleteLineage()
+		c := lg.recorder.Last().GetDeleteLineage()
 		if c == nil || len(c.TaskIds) == ownertransfer.BatchPieces*id.TaskSize {
 			c = new(mobulav1.DeleteLineage)
-			lr.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: c}}, nil)
+			lg.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_DeleteLineage{DeleteLineage: c}}, nil)
 		}
 		c.TaskIds = append(c.TaskIds, key...)
 	}
 }
 
 // Load reads the records of objects from the control plane, with all records that they depend on.
-func (lr *Lineage) Load(
+func (lg *Lineage) Load(
 	ctx context.Context, k ownertransfer.Key, wanted []id.Object,
 ) (ownertransfer.Loaded, error) {
-	return ownertransfer.Load(k, wanted, func(keys [][]byte) ([][]byte, error) { return lr.fetch(ctx, keys) })
+	return ownertransfer.Load(k, wanted, func(keys [][]byte) ([][]byte, error) { return lg.fetch(ctx, keys) })
 }
 
 // fetch reads pieces from the lineage table, in batches. A piece that does not exist is empty.
-func (lr *Lineage) fetch(ctx context.Context, keys [][]byte) ([][]byte, error) {
+func (lg *Lineage) fetch(ctx context.Context, keys [][]byte) ([][]byte, error) {
 	pieces := make([][]byte, len(keys))
 	for at := 0; at < len(keys); at += ownertransfer.BatchPieces {
 		q := new(mobulav1.GetRecordsRequest)
 		for _, key := range keys[at:min(at+ownertransfer.BatchPieces, len(keys))] {
 			q.Keys = append(q.Keys, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_LINEAGE, Id: key})
 		}
-		resp, err := lr.Config.ControlPlane.GetRecords(ctx, q)
+		resp, err := lg.Config.ControlPlane.GetRecords(ctx, q)
 		if err != nil {
 			return nil, err
 		}

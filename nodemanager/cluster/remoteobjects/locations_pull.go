@@ -12,7 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/segment"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/location"
+	"github.com/mobula-dev/mobula/nodemanager/objectpull"
 	"github.com/mobula-dev/mobula/nodemanager/objects"
 	"github.com/mobula-dev/mobula/nodemanager/objectstore"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
@@ -40,21 +40,21 @@ type pullSource struct {
 }
 
 // Open prepares the node to pull values from other nodes, and to load the code of durable actors.
-func (lt *Locations) Open() error { return lt.puller.Open(lt.Loop, lt.Store, lt.Log) }
+func (lc *Locations) Open() error { return lc.puller.Open(lc.Loop, lc.Store, lc.Log) }
 
 // Close frees the segments that hold pulled values. It is called without the lock, after all pulls have ended.
-func (lt *Locations) Close() error {
-	lt.Loop.Lock()
-	for p := range lt.downloads {
+func (lc *Locations) Close() error {
+	lc.Loop.Lock()
+	for p := range lc.downloads {
 		p.download.Close(kernel.ErrShutdown) // Another node may still be reading from it.
 	}
-	lt.Loop.Unlock()
-	return lt.puller.Close()
+	lc.Loop.Unlock()
+	return lc.puller.Close()
 }
 
 // pulling reports whether this node pulls an object.
-func (lt *Locations) pulling(o *ownership.Object) bool {
-	t := lt.byID[o.ID]
+func (lc *Locations) pulling(o *ownership.Object) bool {
+	t := lc.byID[o.ID]
 	return t != nil && t.value == o.Value() && t.pull != nil
 }
 
@@ -63,72 +63,72 @@ func (lt *Locations) pulling(o *ownership.Object) bool {
 const pullsStalledAfter = time.Minute
 
 // Receiving reports whether a pull is filling memory that can be spilled or freed once the pull is over.
-func (lt *Locations) Receiving() bool {
-	if bytes := lt.received.Load(); bytes != lt.progress.bytes {
-		lt.progress.bytes, lt.progress.at = bytes, lt.Loop.Now()
+func (lc *Locations) Receiving() bool {
+	if bytes := lc.received.Load(); bytes != lc.progress.bytes {
+		lc.progress.bytes, lc.progress.at = bytes, lc.Loop.Now()
 	}
-	return lt.filling > 0 && lt.Loop.Now()-lt.progress.at < int64(pullsStalledAfter)
+	return lc.filling > 0 && lc.Loop.Now()-lc.progress.at < int64(pullsStalledAfter)
 }
 
 // pull starts to pull the value of a remote object, unless a pull is in progress. It calls then when the pull is over.
-func (lt *Locations) pull(o *ownership.Object, then func()) {
-	t := lt.track(o)
+func (lc *Locations) pull(o *ownership.Object, then func()) {
+	t := lc.track(o)
 	if t.pull != nil {
 		t.pull.waiting = append(t.pull.waiting, then)
 		return
 	}
-	ctx, cancel := context.WithCancelCause(lt.Ctx)
+	ctx, cancel := context.WithCancelCause(lc.Ctx)
 	p := &pull{
-		download: transfer.NewDownload(int64(t.value.Size), &lt.received),
+		download: transfer.NewDownload(int64(t.value.Size), &lc.received),
 		cancel:   cancel,
 		next:     make(chan pullSource, 1),
 		waiting:  []func(){then},
 	}
-	if !lt.Loop.GoBackground(func() { lt.run(ctx, t, p) }) {
+	if !lc.Loop.GoBackground(func() { lc.run(ctx, t, p) }) {
 		cancel(nil)
 		return
 	}
-	t.pull, lt.downloads[p] = p, struct{}{}
-	lt.Dir.Retain(o)
+	t.pull, lc.downloads[p] = p, struct{}{}
+	lc.Dir.Retain(o)
 }
 
 // run performs a pull, without the lock. It waits for room first, for as long as the store lets a put wait. Other nodes
 // may depend on this copy as soon as the pull has asked for a source.
-func (lt *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
+func (lc *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
 	defer p.cancel(nil)
-	writer := lt.puller.Segments()
+	writer := lc.puller.Segments()
 	b, memory, err := writer.Acquire(ctx, t.value.Size)
 	if err != nil {
 		p.download.Close(err)
-		lt.Loop.Locked(func() { lt.finish(t, p, b, err) })
+		lc.Loop.Locked(func() { lc.finish(t, p, b, err) })
 		return
 	}
 	p.download.Into(memory)
-	lt.Loop.Locked(func() {
-		lt.progress.at = lt.Loop.Now()
+	lc.Loop.Locked(func() {
+		lc.progress.at = lc.Loop.Now()
 		if j := kernel.JobOf(t.object); j != nil {
 			j.Budget.Progress.CountGrant()
 		}
-		if lt.filling++; t.pull == p {
-			lt.apply(t, t.state.Pull())
+		if lc.filling++; t.pull == p {
+			lc.apply(t, t.state.Pull())
 		}
 	})
-	if err = lt.receive(ctx, t, p); err == nil {
+	if err = lc.receive(ctx, t, p); err == nil {
 		err = writer.Seal(b)
 	}
 	stored := false
-	lt.Loop.Locked(func() {
-		lt.filling--
-		stored = lt.finish(t, p, b, err)
+	lc.Loop.Locked(func() {
+		lc.filling--
+		stored = lc.finish(t, p, b, err)
 	})
 	if !stored {
-		lt.puller.Free([]segment.Block{b}, false)
+		lc.puller.Free([]segment.Block{b}, false)
 	}
 }
 
 // receive reads from one source after another, until the download is complete or the pull is cancelled. It runs without
 // the lock.
-func (lt *Locations) receive(ctx context.Context, t *trackedValue, p *pull) error {
+func (lc *Locations) receive(ctx context.Context, t *trackedValue, p *pull) error {
 	for {
 		var from pullSource
 		select {
@@ -142,48 +142,48 @@ func (lt *Locations) receive(ctx context.Context, t *trackedValue, p *pull) erro
 			return err
 		}
 		progress := p.download.Bytes() > before
-		lt.Loop.Locked(func() {
+		lc.Loop.Locked(func() {
 			if t.pull == p {
-				lt.Log.Debug("a source of a value has failed", "object", t.object.ID, "error", err)
+				lc.Log.Debug("a source of a value has failed", "object", t.object.ID, "error", err)
 				t.failure = err
-				lt.apply(t, t.state.FetchFailed(failureOf(err), progress))
+				lc.apply(t, t.state.FetchFailed(failureOf(err), progress))
 			}
 		})
 	}
 }
 
-func failureOf(err error) location.Failure {
+func failureOf(err error) objectpull.Failure {
 	switch {
 	case errors.Is(err, transfer.ErrGone), errors.Is(err, transfer.ErrSize):
-		return location.Gone
+		return objectpull.Gone
 	case errors.Is(err, transfer.ErrNotYet):
-		return location.Slow
+		return objectpull.Slow
 	default:
-		return location.Unreachable
+		return objectpull.Unreachable
 	}
 }
 
 // fetchFrom gives a pull its next source. Only the upstream is asked to relay, because this node has a hold there and
 // nowhere else.
-func (lt *Locations) fetchFrom(t *trackedValue, p location.Peer) {
+func (lc *Locations) fetchFrom(t *trackedValue, p objectpull.Peer) {
 	from := pullSource{key: transfer.Key{Kind: transfer.KindObject, ID: t.object.ID, Stamp: t.value.Stamp}}
 	if l := linkOf(p); l != nil {
 		from.client, from.key.Relay = peers.BulkClientOf(l), l == t.upstream
 	} else {
-		from.client = lt.peers.BulkClient(p.Node, p.Address)
+		from.client = lc.peers.BulkClient(p.Node, p.Address)
 	}
 	t.pull.next <- from
 }
 
 // finish handles the end of a pull. The bytes are in block b, unless err is set. finish reports whether the store has
 // taken the block.
-func (lt *Locations) finish(t *trackedValue, p *pull, b segment.Block, err error) (stored bool) {
-	defer lt.Dir.Drop(t.object)
-	defer lt.releaseDownload(p)
+func (lc *Locations) finish(t *trackedValue, p *pull, b segment.Block, err error) (stored bool) {
+	defer lc.Dir.Drop(t.object)
+	defer lc.releaseDownload(p)
 	// The value was lost or replaced in the meantime, and the waiters will see that.
-	if t.pull != p || lt.Loop.Closing() {
+	if t.pull != p || lc.Loop.Closing() {
 		p.download.Close(transfer.ErrGone)
-		if !lt.Loop.Closing() {
+		if !lc.Loop.Closing() {
 			for _, then := range p.waiting {
 				then()
 			}
@@ -192,51 +192,51 @@ func (lt *Locations) finish(t *trackedValue, p *pull, b segment.Block, err error
 	}
 	t.pull = nil
 	if err == nil {
-		err = lt.Store.Seal(lt.puller.SessionID(), t.object.ID, b, objectstore.Meta{})
+		err = lc.Store.Seal(lc.puller.SessionID(), t.object.ID, b, objectstore.Meta{})
 	}
 	if err != nil {
 		p.download.Close(err)
 	} else if p.readers > 0 {
-		_, pinError := lt.Store.Pin(lt.puller.SessionID(), t.object.ID)
+		_, pinError := lc.Store.Pin(lc.puller.SessionID(), t.object.ID)
 		p.pinned = pinError == nil
 	}
 	switch {
 	case errors.Is(err, objectstore.ErrExists):
 		// A client still reads an earlier copy. That one is kept, and its bytes may differ.
-		lt.forget(t.object.ID)
+		lc.forget(t.object.ID)
 		t.value.Stamp = newStamp()
 	case err != nil:
-		lt.apply(t, t.state.Abandon())
-		lt.remote.pullDone(t.object, notStoredError(t.object.ID, err), p.waiting)
+		lc.apply(t, t.state.Abandon())
+		lc.remote.pullDone(t.object, notStoredError(t.object.ID, err), p.waiting)
 		return false
 	default:
-		lt.arrived(t.object)
+		lc.arrived(t.object)
 	}
-	lt.remote.pullDone(t.object, nil, p.waiting)
+	lc.remote.pullDone(t.object, nil, p.waiting)
 	return true
 }
 
 // StoreBytes adds a value to the store that has not come from a peer. It runs without the lock, and waits for room
 // until ctx is done.
-func (lt *Locations) StoreBytes(ctx context.Context, oid id.Object, data []byte, meta objectstore.Meta) error {
-	b, memory, err := lt.puller.Segments().Acquire(ctx, uint64(len(data)))
+func (lc *Locations) StoreBytes(ctx context.Context, oid id.Object, data []byte, meta objectstore.Meta) error {
+	b, memory, err := lc.puller.Segments().Acquire(ctx, uint64(len(data)))
 	if err != nil {
 		return err
 	}
 	copy(memory, data)
-	if err = lt.puller.Segments().Seal(b); err == nil {
-		lt.Loop.Locked(func() { err = lt.Store.Seal(lt.puller.SessionID(), oid, b, meta) })
+	if err = lc.puller.Segments().Seal(b); err == nil {
+		lc.Loop.Locked(func() { err = lc.Store.Seal(lc.puller.SessionID(), oid, b, meta) })
 	}
 	if err != nil {
-		lt.puller.Free([]segment.Block{b}, false)
+		lc.puller.Free([]segment.Block{b}, false)
 	}
 	return err
 }
 
 // releaseDownload forgets a pull that is over, unless other nodes still read from it.
-func (lt *Locations) releaseDownload(p *pull) {
+func (lc *Locations) releaseDownload(p *pull) {
 	if p.over = true; p.readers == 0 {
-		delete(lt.downloads, p)
+		delete(lc.downloads, p)
 	}
 }
 
@@ -258,11 +258,11 @@ func notStoredError(oid id.Object, err error) *mobulav1.ErrorValue {
 }
 
 // jobsAwaitingRoom returns the job of each pull, if any pull waits for room in the store.
-func (lt *Locations) jobsAwaitingRoom() (jobs []*kernel.Job) {
-	if lt.Store.Waiting(lt.puller.SessionID()) == 0 {
+func (lc *Locations) jobsAwaitingRoom() (jobs []*kernel.Job) {
+	if lc.Store.Waiting(lc.puller.SessionID()) == 0 {
 		return nil
 	}
-	for _, t := range lt.byID {
+	for _, t := range lc.byID {
 		if t.pull != nil {
 			jobs = append(jobs, kernel.JobOf(t.object))
 		}
@@ -272,9 +272,9 @@ func (lt *Locations) jobsAwaitingRoom() (jobs []*kernel.Job) {
 
 // PullerEffect applies an effect of the object store that is for the node's own session, and reports whether it was
 // one.
-func (lt *Locations) PullerEffect(e objectstore.Effect) bool { return lt.puller.Effect(e) }
+func (lc *Locations) PullerEffect(e objectstore.Effect) bool { return lc.puller.Effect(e) }
 
 // trim returns the empty segments of pulled values to the system, in the background.
-func (lt *Locations) trim() {
-	lt.Loop.GoBackground(func() { lt.puller.Free(nil, true) })
+func (lc *Locations) trim() {
+	lc.Loop.GoBackground(func() { lc.puller.Free(nil, true) })
 }

@@ -25,40 +25,40 @@ const copyLinger = 500 * time.Millisecond
 //
 // A request without a stamp gets only a complete value of an object in the directory. A request with a stamp is also
 // served from a pull in progress and from a cached copy. Only a node that was given the value knows its stamp.
-func (lt *Locations) source(key transfer.Key, then func()) (transfer.Source, error) {
+func (lc *Locations) source(key transfer.Key, then func()) (transfer.Source, error) {
 	oid, stamped := id.Object(key.ID), key.Stamp != 0
-	o := lt.Dir.Lookup(oid)
+	o := lc.Dir.Lookup(oid)
 	known := o != nil && o.Value() != nil && o.Value().Stored && (!stamped || o.Value().Stamp == key.Stamp)
-	remote := known && lt.remote.UpstreamOf(o) != nil
+	remote := known && lc.remote.UpstreamOf(o) != nil
 	switch {
-	case lt.Loop.Closing():
+	case lc.Loop.Closing():
 		return transfer.Source{}, transfer.ErrGone
-	case stamped && (!known || remote) && lt.Store.HasCached(oid, uint64(key.Stamp)):
-		return lt.storedSource(oid, nil)
-	case !known, !stamped && lt.remote.pullError(o) != nil, remote && stamped && !key.Relay && !lt.pulling(o):
+	case stamped && (!known || remote) && lc.Store.HasCached(oid, uint64(key.Stamp)):
+		return lc.storedSource(oid, nil)
+	case !known, !stamped && lc.remote.pullError(o) != nil, remote && stamped && !key.Relay && !lc.pulling(o):
 		return transfer.Source{}, transfer.ErrGone
 	case remote && stamped:
-		if !lt.pulling(o) {
-			lt.remote.Pull(o, func() {})
+		if !lc.pulling(o) {
+			lc.remote.Pull(o, func() {})
 		}
-		if !lt.pulling(o) {
+		if !lc.pulling(o) {
 			return transfer.Source{}, transfer.ErrGone
 		}
-		return lt.downloadSource(o), nil
-	case lt.remote.Pull(o, then):
+		return lc.downloadSource(o), nil
+	case lc.remote.Pull(o, then):
 		return transfer.Source{}, nil
 	default:
-		return lt.storedSource(oid, o)
+		return lc.storedSource(oid, o)
 	}
 }
 
 // AwaitSource is source for a caller that does not hold the lock. It waits until the bytes can be read.
-func (lt *Locations) AwaitSource(ctx context.Context, key transfer.Key) (transfer.Source, error) {
+func (lc *Locations) AwaitSource(ctx context.Context, key transfer.Key) (transfer.Source, error) {
 	for {
 		var src transfer.Source
 		var err error
 		ready := make(chan struct{})
-		lt.Loop.Locked(func() { src, err = lt.source(key, func() { close(ready) }) })
+		lc.Loop.Locked(func() { src, err = lc.source(key, func() { close(ready) }) })
 		if err != nil || src.File != nil {
 			return src, err
 		}
@@ -71,59 +71,59 @@ func (lt *Locations) AwaitSource(ctx context.Context, key transfer.Key) (transfe
 }
 
 // storedSource pins a value in the store. o is nil for a cached copy.
-func (lt *Locations) storedSource(oid id.Object, o *ownership.Object) (transfer.Source, error) {
-	p, err := lt.Store.Pin(lt.puller.SessionID(), oid)
+func (lc *Locations) storedSource(oid id.Object, o *ownership.Object) (transfer.Source, error) {
+	p, err := lc.Store.Pin(lc.puller.SessionID(), oid)
 	if err != nil {
 		return transfer.Source{}, errors.Join(transfer.ErrGone, err)
 	}
 	if p.File && p.State == objectstore.Damaged {
-		return transfer.Source{}, errors.Join(transfer.ErrGone, lt.Store.Unpin(lt.puller.SessionID(), oid))
+		return transfer.Source{}, errors.Join(transfer.ErrGone, lc.Store.Unpin(lc.puller.SessionID(), oid))
 	}
-	lt.linger(o)
+	lc.linger(o)
 	return transfer.Source{
-		File:   countingReader{objects.FileOf(p.Descriptor), &lt.sent},
+		File:   countingReader{objects.FileOf(p.Descriptor), &lc.sent},
 		Offset: int64(p.Block.Offset),
 		Size:   int64(p.Block.Size),
-		Close:  func() { lt.Loop.Locked(func() { lt.unpin(oid) }) },
+		Close:  func() { lc.Loop.Locked(func() { lc.unpin(oid) }) },
 	}, nil
 }
 
 // downloadSource serves a value that this node is pulling.
-func (lt *Locations) downloadSource(o *ownership.Object) transfer.Source {
-	p := lt.byID[o.ID].pull
+func (lc *Locations) downloadSource(o *ownership.Object) transfer.Source {
+	p := lc.byID[o.ID].pull
 	p.readers++
-	lt.linger(o)
+	lc.linger(o)
 	src := p.download.Source()
-	src.File = countingReader{src.File, &lt.sent}
+	src.File = countingReader{src.File, &lc.sent}
 	src.Close = func() {
-		lt.Loop.Locked(func() {
+		lc.Loop.Locked(func() {
 			if p.readers--; p.readers > 0 || !p.over {
 				return
 			}
-			if lt.releaseDownload(p); p.pinned {
-				lt.unpin(o.ID)
+			if lc.releaseDownload(p); p.pinned {
+				lc.unpin(o.ID)
 			}
 		})
 	}
 	return src
 }
 
-func (lt *Locations) unpin(oid id.Object) {
-	if err := lt.Store.Unpin(lt.puller.SessionID(), oid); err != nil {
-		lt.Log.Error("cannot unpin an object that another node has pulled", "object", oid, "error", err)
+func (lc *Locations) unpin(oid id.Object) {
+	if err := lc.Store.Unpin(lc.puller.SessionID(), oid); err != nil {
+		lc.Log.Error("cannot unpin an object that another node has pulled", "object", oid, "error", err)
 	}
 }
 
 // linger holds an object for copyLinger, if it is large and borrowed. o may be nil.
-func (lt *Locations) linger(o *ownership.Object) {
+func (lc *Locations) linger(o *ownership.Object) {
 	if o == nil || !kernel.IsBorrowed(o) || o.Value().Size <= smallValueMax {
 		return
 	}
-	lt.Dir.Retain(o)
+	lc.Dir.Retain(o)
 	time.AfterFunc(copyLinger, func() {
-		lt.Loop.Locked(func() {
-			if !lt.Loop.Closing() {
-				lt.Dir.Drop(o)
+		lc.Loop.Locked(func() {
+			if !lc.Loop.Closing() {
+				lc.Dir.Drop(o)
 			}
 		})
 	})

@@ -99,82 +99,82 @@ type HoldMover interface {
 }
 
 // Count returns the number of remote objects. Callers use it to skip work.
-func (ro *Table) Count() int { return len(ro.byID) }
+func (rt *Table) Count() int { return len(rt.byID) }
 
 // Get returns the record of a remote object, or nil if the object is local.
-func (ro *Table) Get(oid id.Object) *Record { return ro.byID[oid] }
+func (rt *Table) Get(oid id.Object) *Record { return rt.byID[oid] }
 
 // UpstreamOf returns the link over which this node holds an object, or nil if the object is local.
-func (ro *Table) UpstreamOf(o *ownership.Object) *kernel.Link {
-	if x := ro.byID[o.ID]; x != nil && x.Object == o {
+func (rt *Table) UpstreamOf(o *ownership.Object) *kernel.Link {
+	if x := rt.byID[o.ID]; x != nil && x.Object == o {
 		return x.Link
 	}
 	return nil
 }
 
 // Source describes the record of a remote object to the node.
-func (ro *Table) Source(oid id.Object) kernel.Source {
-	if x := ro.byID[oid]; x != nil {
+func (rt *Table) Source(oid id.Object) kernel.Source {
+	if x := rt.byID[oid]; x != nil {
 		return kernel.Source{Link: x.Link, Object: x.Object, Held: x.Held, PullError: x.failure}
 	}
 	return kernel.Source{}
 }
 
 // track records that the peer of a link is the source of an object. This node has no hold there yet.
-func (ro *Table) track(l *kernel.Link, o *ownership.Object) {
-	ro.locations.forget(o.ID)
-	ro.byID[o.ID] = &Record{Link: l, Object: o}
+func (rt *Table) track(l *kernel.Link, o *ownership.Object) {
+	rt.locations.forget(o.ID)
+	rt.byID[o.ID] = &Record{Link: l, Object: o}
 }
 
 // TrackHeld is like track, for an object on which the peer has already given this node a hold.
-func (ro *Table) TrackHeld(l *kernel.Link, o *ownership.Object) {
+func (rt *Table) TrackHeld(l *kernel.Link, o *ownership.Object) {
 	// It was freed during this event, and its effect will not find the record.
-	if x := ro.byID[o.ID]; x != nil && !x.Object.Live() {
-		ro.Release(o.ID)
-		ro.losses.BecameLocal(x.Object)
+	if x := rt.byID[o.ID]; x != nil && !x.Object.Live() {
+		rt.Release(o.ID)
+		rt.losses.BecameLocal(x.Object)
 	}
-	ro.locations.forget(o.ID)
-	ro.byID[o.ID] = &Record{Link: l, Object: o, Held: true}
+	rt.locations.forget(o.ID)
+	rt.byID[o.ID] = &Record{Link: l, Object: o, Held: true}
 }
 
 // TrackLent is TrackHeld for a borrowed object. lasting says that this node keeps the ref.
-func (ro *Table) TrackLent(l *kernel.Link, o *ownership.Object, lasting bool) {
-	ro.TrackHeld(l, o)
-	ro.byID[o.ID].Lasting = lasting
+func (rt *Table) TrackLent(l *kernel.Link, o *ownership.Object, lasting bool) {
+	rt.TrackHeld(l, o)
+	rt.byID[o.ID].Lasting = lasting
 }
 
 // Forget removes the record of a remote object without telling the peer, which is lost.
-func (ro *Table) Forget(oid id.Object) {
-	ro.locations.holdReleased(oid)
-	delete(ro.byID, oid)
+func (rt *Table) Forget(oid id.Object) {
+	rt.locations.holdReleased(oid)
+	delete(rt.byID, oid)
 }
 
 // hold takes this node's hold on a remote object at its peer, unless the node has one.
-func (ro *Table) hold(oid id.Object) {
-	if x := ro.byID[oid]; !x.Held {
+func (rt *Table) hold(oid id.Object) {
+	if x := rt.byID[oid]; !x.Held {
 		x.Held = true
-		ro.Loop.Send(x.Link.Session, mobulav1.FrameKind_FRAME_KIND_HOLD,
+		rt.Loop.Send(x.Link.Session, mobulav1.FrameKind_FRAME_KIND_HOLD,
 			&mobulav1.Hold{ObjectIds: oid[:], Reads: !x.Lasting})
 	}
 }
 
 // Release removes the record of an object that is no longer needed or has become local, and drops this node's hold at
 // the peer.
-func (ro *Table) Release(oid id.Object) {
-	x := ro.byID[oid]
+func (rt *Table) Release(oid id.Object) {
+	x := rt.byID[oid]
 	if x == nil {
 		return
 	}
-	ro.Forget(oid)
+	rt.Forget(oid)
 	if x.Held {
-		ro.Loop.Send(x.Link.Session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: oid[:]})
+		rt.Loop.Send(x.Link.Session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: oid[:]})
 	}
 }
 
 // TrackResult records a result of a task that the peer of a link has run. The result stays remote if its bytes are on
 // the peer, or if it is the handle of an actor that lives there. An inline result is released at once, because this
 // node has its own holds on the refs in it.
-func (ro *Table) TrackResult(l *kernel.Link, o *ownership.Object, v *ownership.Value, handle bool) {
+func (rt *Table) TrackResult(l *kernel.Link, o *ownership.Object, v *ownership.Value, handle bool) {
 	if t, ok := o.Producer.(*kernel.Task); ok {
 		for _, r := range v.Refs {
 			if b, ok := r.Producer.(*Borrowed); ok {
@@ -182,28 +182,28 @@ func (ro *Table) TrackResult(l *kernel.Link, o *ownership.Object, v *ownership.V
 			}
 		}
 	}
-	held, x := v.Stored || len(v.Refs) > 0 || handle, ro.byID[o.ID]
+	held, x := v.Stored || len(v.Refs) > 0 || handle, rt.byID[o.ID]
 	// A later task with the same id has finished first, and its result must keep the record.
-	superseded := !handle && x != nil && x.Object != o && x.Object == ro.Dir.Lookup(o.ID)
+	superseded := !handle && x != nil && x.Object != o && x.Object == rt.Dir.Lookup(o.ID)
 	// If the handle was freed while the actor restarted, no later event would release the hold.
 	if superseded || handle && !o.Live() {
 		if held {
-			ro.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
+			rt.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_RELEASE, &mobulav1.Release{ObjectIds: o.ID[:]})
 		}
 		return
 	}
 	if held {
-		ro.TrackHeld(l, o)
+		rt.TrackHeld(l, o)
 	}
 	if !v.Stored && !handle {
-		ro.Release(o.ID)
+		rt.Release(o.ID)
 	}
 }
 
 // ObjectsAt returns the sorted ids of the objects that the peer of a link owns or stores.
-func (ro *Table) ObjectsAt(l *kernel.Link) []id.Object {
+func (rt *Table) ObjectsAt(l *kernel.Link) []id.Object {
 	var ids []id.Object
-	for oid, x := range ro.byID {
+	for oid, x := range rt.byID {
 		if x.Link == l {
 			ids = append(ids, oid)
 		}
@@ -214,37 +214,37 @@ func (ro *Table) ObjectsAt(l *kernel.Link) []id.Object {
 
 // NodeLost handles the objects that a lost peer owned or stored. Each is kept by another node that has a copy, is
 // reconstructed, or fails.
-func (ro *Table) NodeLost(l *kernel.Link, cause *mobulav1.ErrorValue) {
-	ro.locations.linkClosed(l)
+func (rt *Table) NodeLost(l *kernel.Link, cause *mobulav1.ErrorValue) {
+	rt.locations.linkClosed(l)
 	var due []*ownership.Object
-	for _, oid := range ro.ObjectsAt(l) {
-		o, x := ro.Dir.Lookup(oid), ro.byID[oid]
-		from := CopySources{Lost: l, peers: ro.locations.copiesOf(x.Object)}
-		if o == x.Object && ro.locations.replaceUpstream(o) {
+	for _, oid := range rt.ObjectsAt(l) {
+		o, x := rt.Dir.Lookup(oid), rt.byID[oid]
+		from := CopySources{Lost: l, peers: rt.locations.copiesOf(x.Object)}
+		if o == x.Object && rt.locations.replaceUpstream(o) {
 			x.primaryLost = cmp.Or(x.primaryLost, LostWithNodeError(o, l, cause))
 			continue
 		}
-		ro.Forget(oid)
+		rt.Forget(oid)
 		if !x.Object.Live() { // It was freed during this event, and its effect will not find the record.
-			ro.losses.BecameLocal(x.Object)
+			rt.losses.BecameLocal(x.Object)
 		}
 		// An inline value is local, and the loss of an actor is handled separately.
 		if o == nil || o.Value() != nil && !o.Value().Stored {
 			continue
 		}
-		if ro.losses.ObjectLost(o, cmp.Or(x.primaryLost, LostWithNodeError(o, l, cause)), from) {
+		if rt.losses.ObjectLost(o, cmp.Or(x.primaryLost, LostWithNodeError(o, l, cause)), from) {
 			due = append(due, o)
 		}
 	}
-	ro.losses.Reconstruct(due)
+	rt.losses.Reconstruct(due)
 }
 
 // OnCollect tells the job's local clients that a peer is short of memory, because their refs may keep objects alive
 // there.
-func (ro *Table) OnCollect(s *kernel.Session, m *mobulav1.Collect) error {
-	for _, client := range ro.Loop.AllSessions() {
+func (rt *Table) OnCollect(s *kernel.Session, m *mobulav1.Collect) error {
+	for _, client := range rt.Loop.AllSessions() {
 		if client.Job == s.Job && client.Link == nil {
-			ro.Loop.Send(client, mobulav1.FrameKind_FRAME_KIND_COLLECT, m)
+			rt.Loop.Send(client, mobulav1.FrameKind_FRAME_KIND_COLLECT, m)
 		}
 	}
 	return nil
@@ -252,10 +252,10 @@ func (ro *Table) OnCollect(s *kernel.Session, m *mobulav1.Collect) error {
 
 // SendResult sends an outcome to a peer. sequence identifies the task that the peer has forwarded, or is 0 for an
 // object that the peer borrows. The bytes of a stored value are not sent.
-func (ro *Table) SendResult(s *kernel.Session, o *ownership.Object, sequence uint64) {
+func (rt *Table) SendResult(s *kernel.Session, o *ownership.Object, sequence uint64) {
 	v := o.Value()
-	r := &ro.scratchResult
-	*r = mobulav1.Result{Sequence: sequence, Value: ro.EncodeFor(s.Link, o)}
+	r := &rt.scratchResult
+	*r = mobulav1.Result{Sequence: sequence, Value: rt.EncodeFor(s.Link, o)}
 	if sequence == 0 {
 		r.ObjectId = o.ID[:]
 	} else {
@@ -263,33 +263,33 @@ func (ro *Table) SendResult(s *kernel.Session, o *ownership.Object, sequence uin
 	}
 	kernel.MarkShared(kernel.JobOf(o), s.Job, v.Refs)
 	if len(v.Refs) > 0 {
-		ro.lineage.persist(s.Link, v.Refs)
-		ro.aliases.AnnounceAliases(s.Link, v.Refs)
-		ro.AnnounceOwners(s.Link, v.Refs...)
+		rt.lineage.persist(s.Link, v.Refs)
+		rt.aliases.AnnounceAliases(s.Link, v.Refs)
+		rt.AnnounceOwners(s.Link, v.Refs...)
 	}
-	ro.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
+	rt.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
 	if sequence == 0 {
 		return
 	}
 	if t, ok := o.Producer.(*kernel.Task); ok {
-		ro.capacity.ReportCapacity(s, t.Template, false)
+		rt.capacity.ReportCapacity(s, t.Template, false)
 	}
-	if ro.actors.Get(o.ID.Task()) != nil {
-		ro.lenders.releaseIfUnused(o) // the peer now has its own hold on this node
+	if rt.actors.Get(o.ID.Task()) != nil {
+		rt.lenders.releaseIfUnused(o) // the peer now has its own hold on this node
 	} else if _, ok := o.Producer.(*kernel.Item); !ok && !v.Stored && len(v.Refs) == 0 && o.HeldBy(s.ID) > 0 {
-		if err := ro.Dir.Release(o, s.ID); err != nil { // the peer has the whole value
+		if err := rt.Dir.Release(o, s.ID); err != nil { // the peer has the whole value
 			panic("invariant: " + err.Error())
 		}
 	}
 }
 
 // EncodeFor encodes the value of an object for the peer of a link.
-func (ro *Table) EncodeFor(l *kernel.Link, o *ownership.Object) []byte {
+func (rt *Table) EncodeFor(l *kernel.Link, o *ownership.Object) []byte {
 	v := o.Value()
 	if !v.Stored {
-		return ro.overflow.Encoded(o)
+		return rt.overflow.Encoded(o)
 	}
-	return valueForPeer(v, ro.UpstreamOf(o) == nil)
+	return valueForPeer(v, rt.UpstreamOf(o) == nil)
 }
 
 // valueForPeer encodes a value for a peer. For a stored value, the encoding has the size and the stamp instead of the

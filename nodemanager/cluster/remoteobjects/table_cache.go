@@ -24,47 +24,47 @@ type copyCache struct {
 
 // StoredValueFreed forgets where the copies of a freed object are. If its bytes were pulled for a borrowed object, it
 // keeps them for a later reader and returns true.
-func (ro *Table) StoredValueFreed(o *ownership.Object) (cached bool) {
-	ro.locations.objectFreed(o)
-	if b, ok := o.Producer.(*Borrowed); !ok || !b.pulled || ro.objects.HasSuccessor(o) {
+func (rt *Table) StoredValueFreed(o *ownership.Object) (cached bool) {
+	rt.locations.objectFreed(o)
+	if b, ok := o.Producer.(*Borrowed); !ok || !b.pulled || rt.objects.HasSuccessor(o) {
 		return false
 	}
-	ro.Store.Cache(time.Now(), o.ID, uint64(o.Value().Stamp))
-	ro.scheduleSweep()
+	rt.Store.Cache(time.Now(), o.ID, uint64(o.Value().Stamp))
+	rt.scheduleSweep()
 	return true
 }
 
 // scheduleSweep starts the timer that evicts expired copies, unless it is running.
-func (ro *Table) scheduleSweep() {
-	if ro.cache.armed || ro.Loop.Closing() {
+func (rt *Table) scheduleSweep() {
+	if rt.cache.armed || rt.Loop.Closing() {
 		return
 	}
-	ro.cache.armed = true
+	rt.cache.armed = true
 	time.AfterFunc(cacheSweepInterval, func() {
-		ro.Loop.Locked(func() {
-			ro.cache.armed = false
-			if _, left := ro.Store.EvictCached(time.Now().Add(-cacheLifetime)); left > 0 {
-				ro.scheduleSweep()
+		rt.Loop.Locked(func() {
+			rt.cache.armed = false
+			if _, left := rt.Store.EvictCached(time.Now().Add(-cacheLifetime)); left > 0 {
+				rt.scheduleSweep()
 			}
 		})
 	})
 }
 
 // EvictCache evicts all cached copies and returns their memory to the system. It reports whether there were any.
-func (ro *Table) EvictCache() bool {
-	dropped, _ := ro.Store.EvictCached(time.Now())
+func (rt *Table) EvictCache() bool {
+	dropped, _ := rt.Store.EvictCached(time.Now())
 	if dropped > 0 {
-		ro.locations.trim()
+		rt.locations.trim()
 	}
 	return dropped > 0
 }
 
 // cacheHit makes a borrowed object local if there is a cached copy of it, and reports whether there was.
-func (ro *Table) cacheHit(o *ownership.Object) bool {
-	if !kernel.IsBorrowed(o) || ro.locations.pulling(o) || !ro.Store.TakeCached(o.ID, uint64(o.Value().Stamp)) {
+func (rt *Table) cacheHit(o *ownership.Object) bool {
+	if !kernel.IsBorrowed(o) || rt.locations.pulling(o) || !rt.Store.TakeCached(o.ID, uint64(o.Value().Stamp)) {
 		return false
 	}
-	ro.locations.arrived(o)
-	ro.madeLocal(o)
+	rt.locations.arrived(o)
+	rt.madeLocal(o)
 	return true
 }

@@ -13,15 +13,15 @@ import (
 // The methods in this file take lasting holds. See lenders.go.
 
 // HasLastingHold reports whether this node has a lasting hold on an object.
-func (ro *Table) HasLastingHold(o *ownership.Object) bool {
-	x := ro.byID[o.ID]
-	return x != nil && x.Object == o && x.Lasting || ro.lenders.LinkOf(o) != nil
+func (rt *Table) HasLastingHold(o *ownership.Object) bool {
+	x := rt.byID[o.ID]
+	return x != nil && x.Object == o && x.Lasting || rt.lenders.LinkOf(o) != nil
 }
 
 // LastingHolds returns the records with a lasting hold on an object that another node than the upstream owns, in the
 // order of their ids.
-func (ro *Table) LastingHolds() []*Record {
-	held := slices.DeleteFunc(slices.Collect(maps.Values(ro.byID)), func(x *Record) bool {
+func (rt *Table) LastingHolds() []*Record {
+	held := slices.DeleteFunc(slices.Collect(maps.Values(rt.byID)), func(x *Record) bool {
 		b, ok := x.Object.Producer.(*Borrowed)
 		return !ok || !x.Lasting || b.Owner.Node == x.Link.Node
 	})
@@ -31,43 +31,43 @@ func (ro *Table) LastingHolds() []*Record {
 
 // stopReading removes the record of a borrowed object whose value is local or will be computed here. A lasting hold
 // stays.
-func (ro *Table) stopReading(o *ownership.Object, b *Borrowed) {
-	x := ro.byID[o.ID]
-	if x == nil || x.Object != o || !x.Lasting || ro.lenders.LinkOf(o) != nil {
-		ro.Release(o.ID)
+func (rt *Table) stopReading(o *ownership.Object, b *Borrowed) {
+	x := rt.byID[o.ID]
+	if x == nil || x.Object != o || !x.Lasting || rt.lenders.LinkOf(o) != nil {
+		rt.Release(o.ID)
 		return
 	}
-	ro.Forget(o.ID)
-	ro.lenders.Add(o, x.Link, b.Owner)
+	rt.Forget(o.ID)
+	rt.lenders.Add(o, x.Link, b.Owner)
 }
 
 // holdIfKept takes a lasting hold at the peer that has named an object, if this node needs one and has none.
-func (ro *Table) holdIfKept(l *kernel.Link, o *ownership.Object, lent bool) {
+func (rt *Table) holdIfKept(l *kernel.Link, o *ownership.Object, lent bool) {
 	b, borrowed := o.Producer.(*Borrowed)
 	if lent && !borrowed {
 		return
 	}
-	owner, x := announcedOwner(l, o.ID), ro.byID[o.ID]
+	owner, x := announcedOwner(l, o.ID), rt.byID[o.ID]
 	switch submitter := SubmitterOf(o); {
 	case borrowed && x == nil && (o.Value() == nil || kernel.MayBeHandle(o)), kernel.LostAsBorrowed(o):
-		ro.mover.OnLostNamed(l, o, owner, lent)
+		rt.mover.OnLostNamed(l, o, owner, lent)
 		return
-	case lent, ro.HasLastingHold(o), owner.Node == ro.ID, ro.mover.IsRenewing(o):
+	case lent, rt.HasLastingHold(o), owner.Node == rt.ID, rt.mover.IsRenewing(o):
 		return
-	case borrowed && (!b.Owner.Known() || ro.peers.HasDied(b.Owner)): // The peer's hold may lead to this node.
+	case borrowed && (!b.Owner.Known() || rt.peers.HasDied(b.Owner)): // The peer's hold may lead to this node.
 		return
 	case !borrowed && (submitter == nil || submitter.Session == nil || IsHandleOfLocal(o) ||
-		ro.lenders.heldByOthers(o, owner, false)):
+		rt.lenders.heldByOthers(o, owner, false)):
 		return
 	case borrowed && x != nil && x.Link == l && !x.Held:
 		x.Lasting = true
-		ro.hold(o.ID)
+		rt.hold(o.ID)
 		return
 	}
-	ro.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]})
-	ro.lenders.Add(o, l, owner)
-	ro.Dir.Retain(o) // Dropping this hold checks whether the ref was kept.
-	ro.newlyBorrowed = append(ro.newlyBorrowed, o)
+	rt.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: o.ID[:]})
+	rt.lenders.Add(o, l, owner)
+	rt.Dir.Retain(o) // Dropping this hold checks whether the ref was kept.
+	rt.newlyBorrowed = append(rt.newlyBorrowed, o)
 }
 
 // ReleaseAt drops one hold of this node at the peer of a link.

@@ -50,38 +50,38 @@ func (*Table) OnOwnerNotice(l *kernel.Link, m *mobulav1.ObjectsAt) error {
 }
 
 // AfterFrame is called after each frame of a peer. Announcements last until a frame that is not a notice.
-func (ro *Table) AfterFrame(l *kernel.Link, kind mobulav1.FrameKind) {
+func (rt *Table) AfterFrame(l *kernel.Link, kind mobulav1.FrameKind) {
 	if kind != mobulav1.FrameKind_FRAME_KIND_NOTICE {
 		ownersOf(l).byID = nil
 		l.ForgetOmittedRefs()
 	}
-	ro.DropTemporaryHolds()
+	rt.DropTemporaryHolds()
 }
 
 // OwnerElsewhere returns the node at which the holds on an object end. It returns the zero value if they end on this
 // node.
-func (ro *Table) OwnerElsewhere(o *ownership.Object) peerref.Ref {
-	if x := ro.lenders.Entry(o); x.Link != nil && !IsHandleOfLocal(o) {
+func (rt *Table) OwnerElsewhere(o *ownership.Object) peerref.Ref {
+	if x := rt.lenders.Entry(o); x.Link != nil && !IsHandleOfLocal(o) {
 		return x.Owner
 	}
-	if b, ok := o.Producer.(*Borrowed); ok && (ro.UpstreamOf(o) != nil || ro.mover.IsRenewing(o)) {
+	if b, ok := o.Producer.(*Borrowed); ok && (rt.UpstreamOf(o) != nil || rt.mover.IsRenewing(o)) {
 		return b.Owner
 	}
 	return peerref.Ref{}
 }
 
 // AnnounceOwners tells a peer who owns the refs in the next frame, except for those that this node or that peer owns.
-func (ro *Table) AnnounceOwners(l *kernel.Link, refs ...*ownership.Object) {
-	announceOmittedRefs(ro.Loop, l, refs)
+func (rt *Table) AnnounceOwners(l *kernel.Link, refs ...*ownership.Object) {
+	announceOmittedRefs(rt.Loop, l, refs)
 	var groups ObjectGroups
 	for _, o := range refs {
-		if owner := ro.OwnerElsewhere(o); owner.Known() {
+		if owner := rt.OwnerElsewhere(o); owner.Known() {
 			groups.Add(owner, o.ID)
 		}
 	}
 	for _, m := range groups.Messages {
 		for ids := range slices.Chunk(m.GetObjectIds(), wire.RefsPerFrame*id.ObjectSize) {
-			ro.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_NOTICE,
+			rt.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_NOTICE,
 				&mobulav1.Notice{Owner: &mobulav1.ObjectsAt{Node: m.GetNode(), ObjectIds: ids}})
 		}
 	}

@@ -13,30 +13,30 @@ import (
 
 // ReturnResult turns a result of a forwarded task that has failed on this node into a borrowed object, and reports
 // whether it did. The owner may run the task elsewhere, so local waiters must get the outcome from the owner.
-func (ro *Table) ReturnResult(t *kernel.Task, o *ownership.Object, failure []byte) bool {
+func (rt *Table) ReturnResult(t *kernel.Task, o *ownership.Object, failure []byte) bool {
 	switch l := t.From.Link; {
 	case l == nil || o.Value() != nil:
 		return false
 	case o.Producer != t: // The task has reached this node a second time, and its other copy has taken the result.
 		return false
 	case l.Session == nil:
-		return ro.mover.AskOwnerInstead(l, t, o, failure)
+		return rt.mover.AskOwnerInstead(l, t, o, failure)
 	case t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
-		return ro.returner.returnFunctionResult(l, t, o, failure)
+		return rt.returner.returnFunctionResult(l, t, o, failure)
 	case t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD &&
 		whyReturned(t, failure) != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED:
-		return ro.returner.returnCallResult(l, t, o, failure)
+		return rt.returner.returnCallResult(l, t, o, failure)
 	default:
 		return false
 	}
 }
 
 // borrowResult makes a result a borrowed object, and holds it at the peer.
-func (ro *Table) borrowResult(l *kernel.Link, t *kernel.Task, o *ownership.Object) {
-	o.Producer = &Borrowed{job: t.Template.Job, Owner: cmp.Or(ro.OwnerElsewhere(o), l.Ref())}
-	ro.track(l, o)
-	ro.byID[o.ID].Lasting = ro.lenders.LinkOf(o) == nil
-	ro.hold(o.ID)
+func (rt *Table) borrowResult(l *kernel.Link, t *kernel.Task, o *ownership.Object) {
+	o.Producer = &Borrowed{job: t.Template.Job, Owner: cmp.Or(rt.OwnerElsewhere(o), l.Ref())}
+	rt.track(l, o)
+	rt.byID[o.ID].Lasting = rt.lenders.LinkOf(o) == nil
+	rt.hold(o.ID)
 }
 
 // resultReturner answers the peer that has forwarded a task which goes back to it, and has Table borrow the results

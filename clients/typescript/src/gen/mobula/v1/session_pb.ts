@@ -2228,7 +2228,7 @@ export type Suspect = Message<"mobula.v1.Suspect"> & {
   pinned: boolean;
 
   /**
-   * For the handle of an actor with its own process: how many submissions and puts that process has made.
+   * For the handle of an actor with its own process: a number that changes with each submission, put or restart of that process.
    *
    * @generated from field: uint64 work = 8;
    */

@@ -1,4 +1,4 @@
-package location
+package objectpull
 
 import (
 	"maps"

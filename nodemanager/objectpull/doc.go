@@ -1,4 +1,4 @@
-// Package location decides from which node the bytes of a stored value are read.
+// Package objectpull decides from which node the bytes of a stored value are pulled. Package transfer copies them.
 //
 // A node that holds an object at a peer calls that peer its upstream. The upstream of a borrower leads to the owner,
 // and the upstream of the owner is the node that keeps the primary copy. These holds keep the primary copy alive. All
@@ -27,4 +27,4 @@
 // The states of the node's own pull:
 //
 //	Idle ──► Waiting ◄──► Receiving ──► Idle
-package location
+package objectpull
