@@ -156,11 +156,12 @@ func (sr *unreachableSearch) summarize(j *kernel.Job, ids []string) (orphan.Summ
 	if !sr.knowsHolds(j) {
 		return orphan.Summary{}, errors.New("the job has ended, or some objects await an owner")
 	}
-	summary, ok := sr.reclaimer.Graph(j, seeds).SummarizeIdle(seeds, suspectsInSummary)
-	if !ok {
-		return summary, errors.New("the job's actors have too many holds")
+	if g, ok := sr.reclaimer.Graph(j, seeds); ok {
+		if summary, ok := g.SummarizeIdle(seeds, suspectsInSummary); ok {
+			return summary, nil
+		}
 	}
-	return summary, nil
+	return orphan.Summary{}, errors.New("the job's actors or peers have too many holds")
 }
 
 // lookUp returns the objects that this node has among some ids.

@@ -17,6 +17,8 @@ const (
 	ReclaimSearches = 6
 	// reclaimHoldsMax limits the holds that one search looks at, because it has the lock.
 	reclaimHoldsMax = 100_000 // limits.md: searchedRefs
+	// candidateHoldsMax limits the holds of peers in the look for candidates, which every job with actors pays for.
+	candidateHoldsMax = 10_000 // limits.md: candidateHolds
 )
 
 // Reclaimer stops idle actors that only hold each other, which reference counts never do (ADR 39). It searches this
@@ -73,20 +75,50 @@ func (rc *Reclaimer) stopUnreachableActors() {
 func (rc *Reclaimer) JobsWithCandidates(except map[*kernel.Job]bool) (jobs []*kernel.Job) {
 	handles := rc.handles(func(j *kernel.Job) bool { return len(j.Links) > 0 && !except[j] })
 	for j := range rc.jobs.Values() {
-		if len(handles[j]) > 0 && rc.graph(j, handles[j]).HasCandidates() {
+		if len(handles[j]) == 0 {
+			continue
+		}
+		values, _ := rc.valuesHeldByPeers(j, candidateHoldsMax) // Beyond the limit, the handles find most cycles.
+		if rc.graph(j, append(handles[j], values...)).HasCandidates() {
 			jobs = append(jobs, j)
 		}
 	}
 	return jobs
 }
 
-// Graph returns what some objects and the actors of a job lead to.
-func (rc *Reclaimer) Graph(j *kernel.Job, seeds []*ownership.Object) *orphan.Graph {
-	return rc.graph(j, append(rc.handles(func(other *kernel.Job) bool { return other == j })[j], seeds...))
+// Graph returns what some objects, the actors of a job and the holds of its peers lead to. It fails if the peers have
+// too many holds. A value that was missing from the graph would make its refs reachable, and so lift their pins.
+func (rc *Reclaimer) Graph(j *kernel.Job, seeds []*ownership.Object) (g *orphan.Graph, ok bool) {
+	values, ok := rc.valuesHeldByPeers(j, reclaimHoldsMax)
+	if !ok {
+		return nil, false
+	}
+	handles := rc.handles(func(other *kernel.Job) bool { return other == j })[j]
+	return rc.graph(j, slices.Concat(handles, seeds, values)), true
 }
 
 func (rc *Reclaimer) graph(j *kernel.Job, seeds []*ownership.Object) *orphan.Graph {
 	return orphan.NewGraph(rc.Dir, idleView{rc.Shared, rc.actors, j}, seeds, reclaimHoldsMax)
+}
+
+// valuesHeldByPeers returns the values that contain refs and that the peers of a job hold. No handle on this node need
+// lead to such a value, although it may hold an actor. It fails if the peers have more than holdsMax holds.
+func (rc *Reclaimer) valuesHeldByPeers(j *kernel.Job, holdsMax int) (values []*ownership.Object, ok bool) {
+	for _, l := range j.Links {
+		if l.Session == nil {
+			continue
+		}
+		held := rc.Dir.HeldBy(l.Session.ID)
+		if holdsMax -= len(held); holdsMax < 0 {
+			return nil, false
+		}
+		for _, o := range held {
+			if v := o.Value(); v != nil && len(v.Refs) > 0 {
+				values = append(values, o)
+			}
+		}
+	}
+	return values, true
 }
 
 // handles returns the handles of the actors that this node owns or runs, for each wanted job.
@@ -103,7 +135,10 @@ func (rc *Reclaimer) handles(wanted func(*kernel.Job) bool) map[*kernel.Job][]*o
 // ApplyVerdict stops the actors of a job that run on this node, are unreachable according to a verdict, and have not
 // changed since. The seeds are those of this node's last summary.
 func (rc *Reclaimer) ApplyVerdict(j *kernel.Job, seeds []*ownership.Object, verdict orphan.Verdict) {
-	g := rc.Graph(j, seeds)
+	g, ok := rc.Graph(j, seeds)
+	if !ok {
+		return
+	}
 	g.Confirm(verdict)
 	var unreachable []*kernel.Actor // Stopping an actor invalidates the graph.
 	for aid, a := range rc.actors.All() {
