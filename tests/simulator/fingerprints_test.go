@@ -20,16 +20,17 @@ func fingerprint(r *runner, seed uint64) string {
 }
 
 // TestFingerprints writes the fingerprint of each seed to a file. If two commits write the same file, they have behaved
-// alike in these runs. That is how a refactoring is checked.
+// alike in these runs. That is how a refactoring is checked. Without a file, it only checks that the fingerprints of a
+// few seeds differ.
 func TestFingerprints(t *testing.T) {
 	t.Parallel()
+	r, count := newRunner(t), *seeds
 	if *fingerprints == "" {
-		t.Skip("it needs a file: run make cluster-simulation-fingerprints")
+		count = 5
 	}
-	r := newRunner(t)
 	var lines strings.Builder
 	previous := ""
-	for i := range uint64(*seeds) {
+	for i := range uint64(count) {
 		seed := *firstSeed + i
 		current := fingerprint(r, seed)
 		if current == previous {
@@ -37,6 +38,9 @@ func TestFingerprints(t *testing.T) {
 		}
 		fmt.Fprintf(&lines, "seed %d %s\n", seed, current)
 		previous = current
+	}
+	if *fingerprints == "" {
+		return
 	}
 	if err := os.WriteFile(*fingerprints, []byte(lines.String()), 0o600); err != nil {
 		t.Fatal(err)
