@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/subtle"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -51,7 +52,9 @@ func openAPI(dir string, userToken []byte, log *slog.Logger, faults Faults, part
 		p.Register(a.server)
 	}
 	a.serving.Go(func() {
-		if err := a.server.Serve(&samePeerListener{Listener: l, log: log}); err != nil {
+		// Serve returns ErrServerStopped if close ran before this goroutine did. It has then closed the listener too.
+		err := a.server.Serve(&samePeerListener{Listener: l, log: log})
+		if err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			log.Error("the API server stopped", "error", err)
 		}
 	})

@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -168,5 +170,26 @@ func TestClientTellsWhatIsWrong(t *testing.T) {
 	}
 	if _, err := Dial(ctx, filepath.Dir(left)); !isError[*NotRunningError](err) {
 		t.Errorf("dialed the socket of a dead node: %v", err)
+	}
+}
+
+// A node whose settings are refused closes its API at once, possibly before the server's goroutine has started.
+func TestAnAPIThatClosesAtOnceLogsNothing(t *testing.T) { //nolint:paralleltest // It changes GOMAXPROCS.
+	// With one processor, the goroutine that was created last usually runs first. That is the one that stops the server.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	dir := shortDir(t)
+	var logged strings.Builder
+	for range 50 {
+		a, err := openAPI(dir, newToken(), slog.New(slog.NewTextHandler(&logged, nil)), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.close()
+		if logged.Len() != 0 {
+			t.Fatalf("the API logged: %s", &logged)
+		}
+		if _, err := os.Stat(filepath.Join(dir, apiSocketName)); !errors.Is(err, os.ErrNotExist) {
+			t.Fatalf("the socket of a closed API: got %v, want that it is gone", err)
+		}
 	}
 }

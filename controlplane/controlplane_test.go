@@ -60,8 +60,11 @@ func serve(t *testing.T, cfg controlplane.Config) (mobulav1.ControlPlaneServiceC
 		t.Helper()
 		err := errors.Join(conn.Close(), s.Close(), s.Close())
 		server.Stop()
-		if err := errors.Join(err, <-served); err != nil {
+		if err != nil {
 			t.Errorf("stop: %v", err)
+		}
+		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+			t.Errorf("serve: %v", err)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func newRig(t *testing.T, cfg shard.Config, maxStreams int) *rig {
 		}
 		m.Close()
 		server.Stop()
-		if err := <-served; err != nil {
+		if err := <-served; err != nil && !errors.Is(err, grpc.ErrServerStopped) {
 			t.Errorf("serve: %v", err)
 		}
 	})
