@@ -40,11 +40,11 @@ func (r takeOverRequest) encode() *mobulav1.PeerRequest {
 	return &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_TakeOver{TakeOver: m}}
 }
 
-// decodeTakeOver reverses takeOverRequest.encode. It returns false if the message is malformed.
+// decodeTakeOver reverses takeOverRequest.encode. It returns false if the message is malformed or too large.
 func decodeTakeOver(m *mobulav1.TakeOver) (r takeOverRequest, ok bool) {
 	job, badJob := id.FromBytes[id.Job](m.GetJobId())
 	objects, badObjects := id.Objects(m.GetObjectIds())
-	if badJob != nil || badObjects != nil {
+	if badJob != nil || badObjects != nil || len(m.GetObjectIds()) > takeOverBatch*id.ObjectSize {
 		return r, false
 	}
 	r.Job, r.Objects = job, slices.Collect(objects)

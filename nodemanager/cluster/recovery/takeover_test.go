@@ -33,3 +33,14 @@ func TestAFullTakeOverFitsIntoAFrameAndSurvivesEncoding(t *testing.T) {
 			slices.Equal(got.Objects, want.Objects))
 	}
 }
+
+func TestATakeOverOfMoreThanOneBatchIsRefused(t *testing.T) {
+	t.Parallel()
+	request := takeOverRequest{Job: id.Job{7}, Lost: []peerref.Ref{{Node: id.Node{2}, Address: "lost:1", Epoch: 5}}}
+	for i := range uint32(takeOverBatch + 1) {
+		request.Objects = append(request.Objects, id.Task{9}.Object(i))
+	}
+	if _, ok := decodeTakeOver(request.encode().GetTakeOver()); ok {
+		t.Errorf("a request for %d objects was accepted", len(request.Objects))
+	}
+}
