@@ -80,7 +80,7 @@ class Stateful:
 
     def __setstate__(self, state):
         self.__dict__.update(state)
-        self.handle = "made anew"
+        self.handle = "rebuilt"
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,7 @@ def test_dict_order_is_kept():
 
 def test_own_state(identity):
     back = ray.get(identity.remote(Stateful(3)))
-    assert (back.x, back.handle) == (3, "made anew")
+    assert (back.x, back.handle) == (3, "rebuilt")
 
 
 def test_functions_lambdas_and_partials(identity):

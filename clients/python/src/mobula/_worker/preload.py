@@ -3,7 +3,7 @@
 The driver names those that it uses, and a second fork server imports them before it serves.
 
 It does so after the job's first result, with CPU time that nobody else wants, so that it delays nobody. A package whose
-import leaves more than modules behind, fails or takes too long is left out: the process starts itself anew without it,
+import leaves more than modules behind, fails or takes too long is left out: the process restarts itself without it,
 since an import cannot be undone.
 
 Workers do wait for the packages that `mobula._calls.slow_imports` chooses. `load_now` imports those.

@@ -145,7 +145,7 @@ class Logs:
             file.flush()
 
     def close(self) -> None:
-        """Closes the files. The table is written anew if metrics have appeared that its first row lacked."""
+        """Closes the files. The table is rewritten if metrics have appeared that its first row lacked."""
         self._opened.close()
         if not self._too_narrow:
             return
