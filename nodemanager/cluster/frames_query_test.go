@@ -151,6 +151,20 @@ func TestAMalformedRequestGetsItsAnswerAndLeavesTheLinkOpen(t *testing.T) {
 	}
 }
 
+func TestARequestThatCannotBePassedOnNamesTheMissingLink(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		absent := id.Node{7}
+		request := requestOf("summarize_holds", kernel.MustEncode(&mobulav1.SummarizeHolds{Path: [][]byte{absent[:]}}))
+		for link, l := range playLinks(nodetest.OpenWithCluster(t)) {
+			got := l.Ask(kernel.PeerQuery(request)).GetError().GetMessage()
+			if want := "there is no link to node " + absent.String(); got != want {
+				t.Errorf("the error on the %s is %q, want %q", link, got, want)
+			}
+		}
+	})
+}
+
 // isAnsweredBy reports whether r is the reply that the case expects.
 func (c requestCase) isAnsweredBy(r *mobulav1.Reply) bool {
 	want := &mobulav1.PeerAnswer{GroupUnused: c.unused}

@@ -20,9 +20,12 @@ import (
 )
 
 const (
-	// suspectsInSummary limits a summary and the seeds of a request. Each suspect takes about 200 bytes of a frame of 1
-	// MiB.
-	suspectsInSummary = 3000 // limits.md: orphanSuspects
+	// orphanSuspectsMax limits a summary in the search for orphans, which counts further suspects as reachable. It is
+	// so low that even a summary of objects with many holders fits into a frame.
+	orphanSuspectsMax = 3000 // limits.md: orphanSuspects
+	// idleSuspectsMax limits a summary in the search for idle actors. That search cannot use a part of a summary, so
+	// the limit is about the most that a frame can hold.
+	idleSuspectsMax = 20_000 // limits.md: idleSuspects
 	// searchRoundsMax limits the rounds of one search. A round is repeated if it has found new questions for a node
 	// that had answered.
 	searchRoundsMax = 6
@@ -74,8 +77,7 @@ func (sr *unreachableSearch) collect(in *inquiry) (round orphan.Round, complete 
 		summaries, errs := make([]orphan.Summary, len(nodes)), make([]error, len(nodes))
 		var asking sync.WaitGroup
 		for i, node := range nodes {
-			seeds := slices.Sorted(maps.Keys(in.seeds[node]))
-			request := summaryRequest{Path: in.paths[node], Seeds: seeds[:min(len(seeds), suspectsInSummary)]}
+			request := in.requestFor(node)
 			asking.Go(func() {
 				summaries[i], errs[i] = sr.ask(sr.Ctx, in.job, request)
 				summaries[i].Seeds = request.Seeds
@@ -100,6 +102,15 @@ func (sr *unreachableSearch) collect(in *inquiry) (round orphan.Round, complete 
 		nodes = next
 	}
 	return round, complete
+}
+
+// requestFor returns the request for a node. It has at most as many seeds as a summary can have suspects.
+func (in *inquiry) requestFor(node orphan.Peer) summaryRequest {
+	seeds, seedsMax := slices.Sorted(maps.Keys(in.seeds[node])), orphanSuspectsMax
+	if in.job != nil {
+		seedsMax = idleSuspectsMax
+	}
+	return summaryRequest{Path: in.paths[node], Seeds: seeds[:min(len(seeds), seedsMax)]}
 }
 
 // add notes the questions that a node has for its peer, and reports whether any of them is new.
@@ -151,13 +162,13 @@ func (sr *unreachableSearch) linkTo(peer orphan.Peer, j *kernel.Job) (l *kernel.
 func (sr *unreachableSearch) summarize(j *kernel.Job, ids []string) (orphan.Summary, error) {
 	seeds := sr.lookUp(ids)
 	if j == nil {
-		return sr.orphans.Graph(seeds).Summarize(seeds, suspectsInSummary), nil
+		return sr.orphans.Graph(seeds).Summarize(seeds, orphanSuspectsMax), nil
 	}
 	if !sr.knowsHolds(j) {
 		return orphan.Summary{}, errors.New("the job has ended, or some objects await an owner")
 	}
 	if g, ok := sr.reclaimer.Graph(j, seeds); ok {
-		if summary, ok := g.SummarizeIdle(seeds, suspectsInSummary); ok {
+		if summary, ok := g.SummarizeIdle(seeds, idleSuspectsMax); ok {
 			return summary, nil
 		}
 	}
@@ -184,9 +195,11 @@ func (sr *unreachableSearch) onQuery(s *kernel.Session, q *mobulav1.Query, r *mo
 	}
 	sr.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
 		summary, err := sr.ask(ctx, j, decodeSummaryRequest(m))
-		if err == nil {
+		if err != nil { // AnswerLater would blame the control plane.
+			r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: err.Error()}
+		} else {
 			r.Peer = &mobulav1.PeerAnswer{Summary: encodeSummary(summary)}
 		}
-		return err
+		return nil
 	})
 }
