@@ -148,7 +148,7 @@ func Halve(ctx context.Context, n int) (int, error) {
 	case n < 0:
 		err := configOf(ctx).Events.add("waits")
 		<-ctx.Done()
-		return 0, errors.Join(err, configOf(ctx).Events.add("cancelled"))
+		return 0, errors.Join(ctx.Err(), err, configOf(ctx).Events.add("cancelled"))
 	case n%2 == 1:
 		return 0, fmt.Errorf("%d is odd", n)
 	default:
