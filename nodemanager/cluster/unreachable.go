@@ -196,7 +196,11 @@ func (sr *unreachableSearch) onQuery(s *kernel.Session, q *mobulav1.Query, r *mo
 	sr.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
 		summary, err := sr.ask(ctx, j, decodeSummaryRequest(m))
 		if err != nil { // AnswerLater would blame the control plane.
-			r.Error = &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE, Message: err.Error()}
+			r.Error = &mobulav1.ErrorValue{
+				Kind:      mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,
+				Message:   err.Error(),
+				Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+			}
 		} else {
 			r.Peer = &mobulav1.PeerAnswer{Summary: encodeSummary(summary)}
 		}
