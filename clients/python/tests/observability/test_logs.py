@@ -70,7 +70,7 @@ def test_loggers_of_driver_and_workers_write_as_the_program_says(encoding: str, 
     assert "nothing to see" not in done.stderr
     assert "job_id" in opened and "task_id" not in opened
     if encoding == "TEXT":
-        assert 'INFO <string>:10 -- sold a "book" name=shop price=5 job_id=' in sold
+        assert 'INFO <string>:11 -- sold a "book" name=shop price=5 job_id=' in sold
         assert "task_func_name=__main__.Shop.sell actor_name=corner timestamp_ns=" in sold
     else:
         record = json.loads(sold)
