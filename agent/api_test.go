@@ -175,7 +175,7 @@ func TestClientTellsWhatIsWrong(t *testing.T) {
 
 // A node whose settings are refused closes its API at once, possibly before the server's goroutine has started.
 func TestAnAPIThatClosesAtOnceLogsNothing(t *testing.T) { //nolint:paralleltest // It changes GOMAXPROCS.
-	// With one processor, the goroutine that was created last usually runs first. That is the one that stops the server.
+	// With one processor, the newest goroutine usually runs first. That is the one that stops the server.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	dir := shortDir(t)
 	var logged strings.Builder
