@@ -14,6 +14,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/cluster"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/nodetest"
 )
@@ -27,7 +28,6 @@ type requestCase struct {
 	silent  bool // the request gets no reply
 	refusal mobulav1.ErrorKind
 	unused  bool // PeerAnswer.group_unused
-	summary bool // the answer has a summary
 }
 
 // requestOf returns a request of the kind with a name. The field's value is a message's encoding, or plain bytes.
@@ -81,7 +81,7 @@ func requestCases() map[string]requestCase {
 		add("replace_orphan", name+" job",
 			kernel.MustEncode(&mobulav1.ReplaceOrphan{ActorId: unknown, JobId: x}), requestCase{})
 		add("summarize_holds", name+" seeds",
-			kernel.MustEncode(&mobulav1.SummarizeHolds{Seeds: x}), requestCase{summary: true})
+			kernel.MustEncode(&mobulav1.SummarizeHolds{Seeds: cluster.Compress(x)}), requestCase{})
 		add("summarize_holds", name+" node",
 			kernel.MustEncode(&mobulav1.SummarizeHolds{Path: [][]byte{x}}), requestCase{refusal: unavailable})
 		add("take_over", name+" job", kernel.MustEncode(&mobulav1.TakeOver{
@@ -101,6 +101,8 @@ func requestCases() map[string]requestCase {
 		x.m.JobId = playedJob[:]
 		add("take_over", name, kernel.MustEncode(x.m), requestCase{refusal: x.refusal})
 	}
+	add("summarize_holds", "damaged seeds",
+		kernel.MustEncode(&mobulav1.SummarizeHolds{Seeds: short}), requestCase{refusal: unavailable})
 	notRetried := requestCase{refusal: mobulav1.ErrorKind_ERROR_KIND_NODE_LOST}
 	add("announce_retry", "empty", nil, notRetried)
 	add("announce_retry", "unknown", kernel.MustEncode(&mobulav1.TaskAttempts{Sequence: 1 << 63}), notRetried)
@@ -168,9 +170,6 @@ func TestARequestThatCannotBePassedOnNamesTheMissingLink(t *testing.T) {
 // isAnsweredBy reports whether r is the reply that the case expects.
 func (c requestCase) isAnsweredBy(r *mobulav1.Reply) bool {
 	want := &mobulav1.PeerAnswer{GroupUnused: c.unused}
-	if c.summary {
-		want.Summary = new(mobulav1.HoldSummary)
-	}
 	return r.GetError().GetKind() == c.refusal && proto.Equal(cmp.Or(r.GetPeer(), new(mobulav1.PeerAnswer)), want)
 }
 

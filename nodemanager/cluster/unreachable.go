@@ -23,9 +23,9 @@ const (
 	// orphanSuspectsMax limits a summary in the search for orphans, which counts further suspects as reachable. It is
 	// so low that even a summary of objects with many holders fits into a frame.
 	orphanSuspectsMax = 3000 // limits.md: orphanSuspects
-	// idleSuspectsMax limits a summary in the search for idle actors. That search cannot use a part of a summary, so
-	// the limit is about the most that a frame can hold.
-	idleSuspectsMax = 20_000 // limits.md: idleSuspects
+	// idleSeedsMax limits the seeds of a request in the search for idle actors. That search cannot use a part of a
+	// summary, so only the size of the graph and of a frame limit its summaries.
+	idleSeedsMax = 100_000
 	// searchRoundsMax limits the rounds of one search. A round is repeated if it has found new questions for a node
 	// that had answered.
 	searchRoundsMax = 6
@@ -104,11 +104,11 @@ func (sr *unreachableSearch) collect(in *inquiry) (round orphan.Round, complete 
 	return round, complete
 }
 
-// requestFor returns the request for a node. It has at most as many seeds as a summary can have suspects.
+// requestFor returns the request for a node. The node is not asked about seeds beyond the limit.
 func (in *inquiry) requestFor(node orphan.Peer) summaryRequest {
 	seeds, seedsMax := slices.Sorted(maps.Keys(in.seeds[node])), orphanSuspectsMax
 	if in.job != nil {
-		seedsMax = idleSuspectsMax
+		seedsMax = idleSeedsMax
 	}
 	return summaryRequest{Path: in.paths[node], Seeds: seeds[:min(len(seeds), seedsMax)]}
 }
@@ -141,8 +141,15 @@ func (sr *unreachableSearch) ask(
 		return summary, fmt.Errorf("there is no link to node %s", request.Path[0])
 	}
 	request.Path = request.Path[1:]
-	answer, err := sr.peers.Call(ctx, l, request.encode(j != nil))
-	return decodeSummary(answer.GetSummary()), err
+	encoded := request.encode(j != nil)
+	if encoded.SizeVT() > requestBytesMax {
+		return summary, errors.New("the request for a summary does not fit into a frame")
+	}
+	answer, err := sr.peers.Call(ctx, l, encoded)
+	if err != nil {
+		return summary, err
+	}
+	return decodeSummary(answer.GetSummary())
 }
 
 // linkTo returns the newest open link to a node, or nil. Unless j is nil, the link must be of that job.
@@ -168,7 +175,7 @@ func (sr *unreachableSearch) summarize(j *kernel.Job, ids []string) (orphan.Summ
 		return orphan.Summary{}, errors.New("the job has ended, or some objects await an owner")
 	}
 	if g, ok := sr.reclaimer.Graph(j, seeds); ok {
-		if summary, ok := g.SummarizeIdle(seeds, idleSuspectsMax); ok {
+		if summary, ok := g.SummarizeIdle(seeds); ok {
 			return summary, nil
 		}
 	}
@@ -194,7 +201,11 @@ func (sr *unreachableSearch) onQuery(s *kernel.Session, q *mobulav1.Query, r *mo
 		j = s.Link.Job
 	}
 	sr.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
-		summary, err := sr.ask(ctx, j, decodeSummaryRequest(m))
+		var summary orphan.Summary
+		request, err := decodeSummaryRequest(m)
+		if err == nil {
+			summary, err = sr.ask(ctx, j, request)
+		}
 		if err != nil { // AnswerLater would blame the control plane.
 			r.Error = &mobulav1.ErrorValue{
 				Kind:      mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE,

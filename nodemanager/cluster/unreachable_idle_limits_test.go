@@ -11,6 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
+const manyObjects = "it checks the invariants of thousands of objects after each event"
+
 // putMany puts an encoded value n times.
 func putMany(p *nodetest.Peer, n int, encoded []byte) (objects []id.Object) {
 	var puts []nodetest.Message
@@ -34,13 +36,31 @@ func TestACycleStopsAlthoughItsActorsKeepThousandsOfValuesWithRefs(t *testing.T)
 	})
 }
 
-func TestACycleStaysUntilItsSummaryIsWithinTheLimit(t *testing.T) {
+func TestALargeActorOnTheDriversNodeKeepsNoCycleAlive(t *testing.T) {
 	t.Parallel()
-	long.Test(t, "it checks the invariants of thousands of objects after each event")
+	long.Test(t, manyObjects)
+	synctest.Test(t, func(t *testing.T) {
+		r := openRing(t, "middle", "third")
+		large, held := r.start("origin", nodetest.Named("large", false)), r.start("middle")
+		r.give(large, held)
+		r.give(held, large)
+		putMany(large.worker, 45_000, nodetest.Value("refs", held.Object(0)))
+		r.drop(large, held)
+		r.drop(r.members...)
+		r.expectEnd()
+		if !large.isAlive() || !held.isAlive() {
+			t.Error("the named actor or the actor that it holds has stopped")
+		}
+	})
+}
+
+func TestACycleStaysUntilItsRefsAreWithinTheLimit(t *testing.T) {
+	t.Parallel()
+	long.Test(t, manyObjects)
 	synctest.Test(t, func(t *testing.T) {
 		r := openRing(t, "middle", "third")
 		holder := r.members[0].worker
-		values := putMany(holder, 20_000, nodetest.Value("refs", r.members[1].Object(0)))
+		values := putMany(holder, 51_000, nodetest.Value("refs", r.members[1].Object(0))) // Each has two holds.
 		r.drop(r.members...)
 		time.Sleep(severalSearches)
 		r.expectAlive()
@@ -51,7 +71,7 @@ func TestACycleStaysUntilItsSummaryIsWithinTheLimit(t *testing.T) {
 
 func TestACycleOfHandlesStopsAlthoughThePeersOfItsNodesHoldManyObjects(t *testing.T) {
 	t.Parallel()
-	long.Test(t, "it checks the invariants of thousands of objects after each event")
+	long.Test(t, manyObjects)
 	synctest.Test(t, func(t *testing.T) {
 		r := openRing(t, "middle", "third")
 		for _, node := range []string{"middle", "third"} {

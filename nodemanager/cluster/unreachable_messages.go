@@ -1,12 +1,25 @@
 package cluster
 
 import (
+	"bytes"
+	"compress/flate"
 	"encoding/hex"
+	"fmt"
+	"io"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/orphan"
+)
+
+const (
+	// requestBytesMax leaves room in a frame for the query around a request.
+	requestBytesMax = wire.MaxPayload - 64
+	// decompressedBytesMax limits the seeds of a request and an encoded summary.
+	decompressedBytesMax = 32 << 20
 )
 
 // summaryRequest asks a node for its summary.
@@ -22,19 +35,23 @@ type summaryRequest struct {
 
 func (r summaryRequest) encode(idleActors bool) *mobulav1.PeerRequest {
 	m := &mobulav1.SummarizeHolds{
-		Path: encodeIDs(r.Path), Seeds: slices.Concat(encodeIDs(r.Seeds)...), IdleActors: idleActors,
+		Path: encodeIDs(r.Path), Seeds: compress(slices.Concat(encodeIDs(r.Seeds)...)), IdleActors: idleActors,
 	}
 	return &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_SummarizeHolds{SummarizeHolds: m}}
 }
 
-func decodeSummaryRequest(m *mobulav1.SummarizeHolds) summaryRequest {
+func decodeSummaryRequest(m *mobulav1.SummarizeHolds) (summaryRequest, error) {
+	seeds, err := decompress(m.GetSeeds())
+	if err != nil {
+		return summaryRequest{}, fmt.Errorf("decompress the seeds: %w", err)
+	}
 	return summaryRequest{
 		Path:  decodeIDs[orphan.Peer](m.GetPath()),
-		Seeds: decodeIDs[string](slices.Collect(slices.Chunk(m.GetSeeds(), id.ObjectSize))),
-	}
+		Seeds: decodeIDs[string](slices.Collect(slices.Chunk(seeds, id.ObjectSize))),
+	}, nil
 }
 
-func encodeSummary(summary orphan.Summary) *mobulav1.HoldSummary {
+func encodeSummary(summary orphan.Summary) []byte {
 	m := &mobulav1.HoldSummary{Holders: summary.Holders}
 	for _, s := range summary.Suspects {
 		m.Suspects = append(m.Suspects, &mobulav1.Suspect{
@@ -42,10 +59,18 @@ func encodeSummary(summary orphan.Summary) *mobulav1.HoldSummary {
 			Peers: encodeIDs(s.Peers), Upstreams: encodeIDs(s.Upstreams), Witnesses: encodeIDs(s.Witnesses),
 		})
 	}
-	return m
+	return compress(kernel.MustEncode(m))
 }
 
-func decodeSummary(m *mobulav1.HoldSummary) orphan.Summary {
+func decodeSummary(compressed []byte) (orphan.Summary, error) {
+	m := new(mobulav1.HoldSummary)
+	encoded, err := decompress(compressed)
+	if err == nil {
+		err = m.UnmarshalVT(encoded)
+	}
+	if err != nil {
+		return orphan.Summary{}, fmt.Errorf("decode a summary: %w", err)
+	}
 	summary := orphan.Summary{Holders: m.GetHolders()}
 	for _, s := range m.GetSuspects() {
 		summary.Suspects = append(summary.Suspects, &orphan.Suspect{
@@ -59,7 +84,31 @@ func decodeSummary(m *mobulav1.HoldSummary) orphan.Summary {
 			Work:      s.GetWork(),
 		})
 	}
-	return summary
+	return summary, nil
+}
+
+// compress lets a large summary fit into a frame, because its ids mostly repeat. Empty data stays empty.
+func compress(data []byte) []byte {
+	if len(data) == 0 {
+		return nil
+	}
+	var compressed bytes.Buffer
+	w, _ := flate.NewWriter(&compressed, flate.DefaultCompression) // The level is valid.
+	_, _ = w.Write(data)                                           // Writing to a buffer cannot fail.
+	_ = w.Close()
+	return compressed.Bytes()
+}
+
+// decompress reverses compress. It fails beyond decompressedBytesMax.
+func decompress(compressed []byte) ([]byte, error) {
+	if len(compressed) == 0 {
+		return nil, nil
+	}
+	data, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(compressed)), decompressedBytesMax+1))
+	if len(data) > decompressedBytesMax {
+		return nil, fmt.Errorf("the data has more than %d bytes", decompressedBytesMax)
+	}
+	return data, err
 }
 
 func encodeID(text string) []byte {

@@ -31,8 +31,11 @@ func (g *Graph) HasCandidates() bool {
 
 // SummarizeIdle returns the suspects that are connected with a seed, or with a suspect's hold at a peer. It follows
 // holds in both directions, because even a holder that no peer knows may stay through a pin. It fails if the graph is
-// incomplete, or if there are more than suspectsMax such suspects.
-func (g *Graph) SummarizeIdle(seeds []*ownership.Object, suspectsMax int) (summary Summary, ok bool) {
+// incomplete.
+func (g *Graph) SummarizeIdle(seeds []*ownership.Object) (summary Summary, ok bool) {
+	if g.truncated {
+		return summary, false
+	}
 	holders := g.holders()
 	var start []*vertex
 	for _, o := range seeds {
@@ -46,9 +49,6 @@ func (g *Graph) SummarizeIdle(seeds []*ownership.Object, suspectsMax int) (summa
 		}
 	}
 	connected := closure(start, func(v *vertex) []*vertex { return append(suspectsAmong(v.keeps), holders[v]...) })
-	if g.truncated || len(connected) > suspectsMax {
-		return summary, false
-	}
 	for _, v := range connected {
 		summary.Suspects = append(summary.Suspects, g.suspect(v))
 	}

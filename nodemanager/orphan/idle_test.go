@@ -145,7 +145,7 @@ func (m *clusterModel) round(moves bool, asks func(a int) bool) Round {
 				}
 			}
 		}
-		if summary, ok := m.graph(n, 1000).SummarizeIdle(seeds, 1000); ok {
+		if summary, ok := m.graph(n, 1000).SummarizeIdle(seeds); ok {
 			summary.Seeds = ids
 			r[peerName(n)] = summary
 		}
@@ -368,13 +368,10 @@ func TestAChangeAfterTheRoundsKeepsAnIdleActor(t *testing.T) {
 func TestANodeBeyondALimitGivesNoSummaryOfIdleActors(t *testing.T) {
 	t.Parallel()
 	m := newCycle(t)
-	if summary, ok := m.graph(1, 1000).SummarizeIdle(nil, 3); !ok || len(summary.Suspects) != 3 {
+	if summary, ok := m.graph(1, 1000).SummarizeIdle(nil); !ok || len(summary.Suspects) != 3 {
 		t.Fatalf("the summary within the limits is %v", summary)
 	}
-	if _, ok := m.graph(1, 1000).SummarizeIdle(nil, 2); ok {
-		t.Error("there is a summary despite too many suspects")
-	}
-	if _, ok := m.graph(1, 1).SummarizeIdle(nil, 3); ok {
+	if _, ok := m.graph(1, 1).SummarizeIdle(nil); ok {
 		t.Error("there is a summary despite too many holds")
 	}
 }

@@ -3902,8 +3902,8 @@ type PeerAnswer struct {
 	GroupUnused bool `protobuf:"varint,2,opt,name=group_unused,json=groupUnused,proto3" json:"group_unused,omitempty"`
 	// For replace_orphan.
 	NameOutcome NameOutcome `protobuf:"varint,3,opt,name=name_outcome,json=nameOutcome,proto3,enum=mobula.v1.NameOutcome" json:"name_outcome,omitempty"`
-	// For summarize_holds.
-	Summary       *HoldSummary `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
+	// For summarize_holds: an encoded HoldSummary, compressed with DEFLATE.
+	Summary       []byte `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3959,7 +3959,7 @@ func (x *PeerAnswer) GetNameOutcome() NameOutcome {
 	return NameOutcome_NAME_OUTCOME_UNSPECIFIED
 }
 
-func (x *PeerAnswer) GetSummary() *HoldSummary {
+func (x *PeerAnswer) GetSummary() []byte {
 	if x != nil {
 		return x.Summary
 	}
@@ -3973,7 +3973,7 @@ type TakeOver struct {
 	JobId []byte `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	// The owners that are gone, the latest last.
 	Lost []*PeerAddress `protobuf:"bytes,2,rep,name=lost,proto3" json:"lost,omitempty"`
-	// The ids of the objects, 20 bytes each.
+	// The ids of at most 5,000 objects, 20 bytes each.
 	ObjectIds     []byte `protobuf:"bytes,3,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4090,7 +4090,7 @@ type SummarizeHolds struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ids of the nodes to which the request is passed on, in order. The last of them answers. If there is none, the receiver answers.
 	Path [][]byte `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
-	// The ids of the objects at which the node starts, 20 bytes each.
+	// The ids of the objects at which the node starts, 20 bytes each. Together they are compressed with DEFLATE.
 	Seeds []byte `protobuf:"bytes,2,opt,name=seeds,proto3" json:"seeds,omitempty"`
 	// The search is for idle actors that hold only each other. Otherwise it is for orphans.
 	IdleActors    bool `protobuf:"varint,3,opt,name=idle_actors,json=idleActors,proto3" json:"idle_actors,omitempty"`
@@ -7659,13 +7659,13 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"groupInUse\x12A\n" +
 	"\x0ereplace_orphan\x18\b \x01(\v2\x18.mobula.v1.ReplaceOrphanH\x00R\rreplaceOrphan\x12D\n" +
 	"\x0fsummarize_holds\x18\t \x01(\v2\x19.mobula.v1.SummarizeHoldsH\x00R\x0esummarizeHoldsB\x06\n" +
-	"\x04kind\"\xb7\x01\n" +
+	"\x04kind\"\x9f\x01\n" +
 	"\n" +
 	"PeerAnswer\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12!\n" +
 	"\fgroup_unused\x18\x02 \x01(\bR\vgroupUnused\x129\n" +
-	"\fname_outcome\x18\x03 \x01(\x0e2\x16.mobula.v1.NameOutcomeR\vnameOutcome\x120\n" +
-	"\asummary\x18\x04 \x01(\v2\x16.mobula.v1.HoldSummaryR\asummary\"l\n" +
+	"\fname_outcome\x18\x03 \x01(\x0e2\x16.mobula.v1.NameOutcomeR\vnameOutcome\x12\x18\n" +
+	"\asummary\x18\x04 \x01(\fR\asummary\"l\n" +
 	"\bTakeOver\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12*\n" +
 	"\x04lost\x18\x02 \x03(\v2\x16.mobula.v1.PeerAddressR\x04lost\x12\x1d\n" +
@@ -8190,47 +8190,46 @@ var file_mobula_v1_session_proto_depIdxs = []int32{
 	36, // 34: mobula.v1.PeerRequest.replace_orphan:type_name -> mobula.v1.ReplaceOrphan
 	37, // 35: mobula.v1.PeerRequest.summarize_holds:type_name -> mobula.v1.SummarizeHolds
 	3,  // 36: mobula.v1.PeerAnswer.name_outcome:type_name -> mobula.v1.NameOutcome
-	38, // 37: mobula.v1.PeerAnswer.summary:type_name -> mobula.v1.HoldSummary
-	44, // 38: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
-	39, // 39: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
-	84, // 40: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
-	44, // 41: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
-	9,  // 42: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
-	44, // 43: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
-	49, // 44: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	5,  // 45: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	85, // 46: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	86, // 47: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	87, // 48: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	5,  // 49: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	10, // 50: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	49, // 51: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	11, // 52: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	93, // 53: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	61, // 54: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	62, // 55: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	88, // 56: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	89, // 57: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	52, // 58: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	54, // 59: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	90, // 60: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	41, // 61: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
-	43, // 62: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
-	34, // 63: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
-	96, // 64: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	93, // 65: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	95, // 66: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	97, // 67: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	91, // 68: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	97, // 69: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	76, // 70: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	76, // 71: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	93, // 72: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	73, // [73:73] is the sub-list for method output_type
-	73, // [73:73] is the sub-list for method input_type
-	73, // [73:73] is the sub-list for extension type_name
-	73, // [73:73] is the sub-list for extension extendee
-	0,  // [0:73] is the sub-list for field type_name
+	44, // 37: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
+	39, // 38: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
+	84, // 39: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
+	44, // 40: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
+	9,  // 41: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
+	44, // 42: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
+	49, // 43: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	5,  // 44: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	85, // 45: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	86, // 46: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	87, // 47: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	5,  // 48: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	10, // 49: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	49, // 50: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	11, // 51: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	93, // 52: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	61, // 53: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	62, // 54: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	88, // 55: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	89, // 56: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	52, // 57: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	54, // 58: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	90, // 59: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	41, // 60: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
+	43, // 61: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
+	34, // 62: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
+	96, // 63: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	93, // 64: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	95, // 65: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	97, // 66: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	91, // 67: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	97, // 68: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	76, // 69: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	76, // 70: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	93, // 71: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	72, // [72:72] is the sub-list for method output_type
+	72, // [72:72] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }

@@ -138,7 +138,7 @@ func (tv *TakeOverServer) OnRequest(s *kernel.Session, q *mobulav1.Query, r *mob
 	request, ok := decodeTakeOver(q.GetPeer().GetTakeOver())
 	j := tv.jobs.Get(request.Job)
 	if !ok || !runsHere(j) {
-		r.Error = kernel.BadRequest("the request to take objects over is malformed, " +
+		r.Error = kernel.BadRequest("the request to take objects over is malformed or too large, " +
 			"or this node does not have their job")
 		tv.queries.Reply(s, r)
 		return

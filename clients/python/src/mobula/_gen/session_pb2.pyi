@@ -707,8 +707,8 @@ class PeerAnswer(_message.Message):
     actor_id: bytes
     group_unused: bool
     name_outcome: NameOutcome
-    summary: HoldSummary
-    def __init__(self, actor_id: _Optional[bytes] = ..., group_unused: bool = ..., name_outcome: _Optional[_Union[NameOutcome, str]] = ..., summary: _Optional[_Union[HoldSummary, _Mapping]] = ...) -> None: ...
+    summary: bytes
+    def __init__(self, actor_id: _Optional[bytes] = ..., group_unused: bool = ..., name_outcome: _Optional[_Union[NameOutcome, str]] = ..., summary: _Optional[bytes] = ...) -> None: ...
 
 class TakeOver(_message.Message):
     __slots__ = ("job_id", "lost", "object_ids")
