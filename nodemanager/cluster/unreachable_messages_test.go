@@ -25,16 +25,9 @@ func borrowedResults(n int) (summary orphan.Summary, ids []string) {
 		binary.BigEndian.PutUint64(task[:], processes[i%8])
 		binary.BigEndian.PutUint64(task[8:], i/8)
 		s := &orphan.Suspect{Object: task.Object(0).String(), Stamp: 2 + i, Upstreams: []orphan.Peer{peer}}
-		summary.Suspects, actor.Keeps, ids = append(
-			summary.Suspects,
-			s,
-		), append(
-			actor.Keeps,
-			s.Stamp,
-		), append(
-			ids,
-			s.Object,
-		)
+		summary.Suspects = append(summary.Suspects, s)
+		actor.Keeps = append(actor.Keeps, s.Stamp)
+		ids = append(ids, s.Object)
 	}
 	slices.Sort(ids)
 	return summary, ids
