@@ -162,7 +162,7 @@ func (j *job) hasEnded() bool {
 func (h *history) hasDetachedActor(j *job) bool {
 	return slices.ContainsFunc(h.works, func(x *work) bool {
 		return x.job == j && x.op.Kind == scenario.Actor && x.op.Detached && len(x.runs) > 0 &&
-			x.stopped == 0 && !x.broken &&
+			x.stopped == 0 && !x.broken && (x.group == nil || x.group.stopped == 0) &&
 			(x.liveIncarnation() != nil || x.group == nil && len(x.args) == 0 && h.deaths(x) <= x.op.Retries &&
 				!hasLostCheckpoint(h, x) && (!x.op.Hard || !mayMissAffinity(h, x)))
 	})
@@ -183,7 +183,8 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 	}) {
 		return "it is a large value in the arguments of a detached actor, whose owner was lost"
 	}
-	if !owner.isLost() || h.hasCopy(x) {
+	isLostAfterDrain := owner.isDown() && x.op.Stored && hasLostHolder(h, x)
+	if !owner.isLost() && !isLostAfterDrain || h.hasCopy(x) {
 		return ""
 	}
 	first := owner.lost
@@ -193,7 +194,9 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 		}
 	}
 	isSmallResult := !x.op.Stored && x.op.Items == 0 &&
-		slices.ContainsFunc(x.runs, func(r *run) bool { return r.finished != 0 && h.isCommitted(owner, r.finished) })
+		slices.ContainsFunc(x.runs, func(r *run) bool {
+			return r.finished != 0 && h.isCommitted(r.process.node, r.finished) && h.isCommitted(owner, r.finished)
+		})
 	switch {
 	case !h.isCommitted(owner, first):
 		return "its owner was lost before its record was committed"
@@ -206,11 +209,20 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 	case x.lacksRecord():
 		return "its owner was lost, and a ref inside its arguments had no record"
 	default:
-		// A new owner has used a retry too, if it was lost after it had forwarded the task.
+		// A new owner has used a retry too, because it counts the attempt before it starts it.
 		replays := count(h.hops(x), func(hop hop) bool { return hop.from != owner && hop.from.isLost() })
+		if owner.isLost() {
+			replays = max(replays, count(h.nodes, func(n *node) bool { return x.kept[n] != 0 && n.lost > owner.lost }))
+		}
 		return when(x.op.Kind != scenario.Task || x.op.Items > 0 || h.lostAttempts(x)+replays >= x.op.Retries,
 			"its owner was lost, and it cannot be replayed")
 	}
+}
+
+// hasLostHolder reports whether a node other than the owner has had the ref of some work, and is lost. A drain may have
+// left the only copy of a large value there.
+func hasLostHolder(h *history, x *work) bool {
+	return slices.ContainsFunc(h.nodes, func(n *node) bool { return n != x.owner() && x.kept[n] != 0 && n.isLost() })
 }
 
 // preventsRecord reports whether the spec of a task or an actor cannot be recorded, because it names work of the same

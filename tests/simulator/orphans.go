@@ -65,8 +65,32 @@ func (r *run) subject() *work {
 	return r.work
 }
 
-// reachable returns the work that the drivers lead to, and the unfinished work that passes a test.
+// reachable returns the work that the drivers may lead to, and the unfinished work that passes a test.
 func (h *history) reachable(isRoot func(*work) bool) map[*work]bool {
+	return h.reachableWithout(isRoot, func(*work) bool { return false })
+}
+
+// surelyReachable is reachable without the calls that a node may have dropped, unseen by any process.
+func (h *history) surelyReachable(isRoot func(*work) bool) map[*work]bool {
+	return h.reachableWithout(isRoot, mayBeDropped)
+}
+
+// mayBeDropped reports whether the death of its actor may have failed a call whose caller has died too, or may have
+// replaced the result of a call that the actor had finished while it was being killed.
+func mayBeDropped(x *work) bool {
+	if x.op.Kind != scenario.Call || x.delivered {
+		return false
+	}
+	if len(x.runs) > 0 {
+		last := x.runs[len(x.runs)-1]
+		return last.finished != 0 && last.incarnation.ended != 0 && x.actor.kills > 0
+	}
+	return x.parent.process.exited != 0 &&
+		count(x.actor.incarnations, func(in *incarnation) bool { return in.ended >= x.at }) > x.op.Retries
+}
+
+// reachableWithout is reachable, if the work that passes the test isDropped holds nothing.
+func (h *history) reachableWithout(isRoot, isDropped func(*work) bool) map[*work]bool {
 	keeps := make(map[*work][]*work) // The key nil stands for the drivers.
 	for _, p := range filter(h.processes, func(p *process) bool { return p.exited == 0 }) {
 		for _, r := range p.runs {
@@ -79,6 +103,9 @@ func (h *history) reachable(isRoot func(*work) bool) map[*work]bool {
 		}
 	}
 	for _, x := range h.works {
+		if isDropped(x) {
+			continue
+		}
 		if !x.failed || x.op.Items > 0 { // An error has replaced what a killed process has returned.
 			keeps[x] = append(keeps[x], x.contains...)
 		}
@@ -139,7 +166,7 @@ func (h *history) abandonOrphans() {
 			continue
 		}
 		if reached == nil {
-			reached = h.reachable(func(x *work) bool { return !h.hasLostCreator(x) })
+			reached = h.surelyReachable(func(x *work) bool { return !h.hasLostCreator(x) })
 		}
 		switch {
 		case x.op.Kind == scenario.Group:

@@ -7,6 +7,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/simulator/network"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
@@ -38,7 +40,9 @@ type attempt struct {
 }
 
 func newWorker(p *process, isolated bool) *worker {
-	return &worker{process: p, isolated: isolated, lanes: make(map[uint32]*lane), attempts: make(map[uint64]*attempt)}
+	wk := &worker{process: p, isolated: isolated, lanes: make(map[uint32]*lane), attempts: make(map[uint64]*attempt)}
+	p.nodeEnd.OnWrite = wk.onSent
+	return wk
 }
 
 func (wk *worker) onFrame(kind mobulav1.FrameKind, payload []byte) {
@@ -66,10 +70,24 @@ func (wk *worker) onFrame(kind mobulav1.FrameKind, payload []byte) {
 	}
 }
 
+// onSent enters the work that a node gives to this worker into the history. If the worker crashes, the node cannot tell
+// whether it had read those frames.
+func (wk *worker) onSent(data []byte) {
+	for frame := range network.Frames(data) {
+		if kindOf(frame) == mobulav1.FrameKind_FRAME_KIND_EXECUTE {
+			x := workOf(wk.process.world.history, decode[mobulav1.Execute](frame[wire.HeaderSize:]))
+			x.received = append(x.received, wk.process)
+		}
+	}
+}
+
+func workOf(h *history, m *mobulav1.Execute) *work {
+	return h.works[decodeContents(decode[mobulav1.Value](m.GetArgs()).GetMeta()).origin]
+}
+
 func (wk *worker) enqueue(m *mobulav1.Execute) {
 	p := wk.process
-	x := p.world.history.works[decodeContents(decode[mobulav1.Value](m.GetArgs()).GetMeta()).origin]
-	x.received = append(x.received, p)
+	x := workOf(p.world.history, m)
 	if wk.lanes[m.GetLane()] == nil || x.op.Kind == scenario.Actor {
 		wk.lanes[m.GetLane()] = &lane{concurrent: x.op.Concurrent}
 	}
