@@ -252,7 +252,8 @@ func (ot *Table) deliverNow(s *kernel.Session, e ownership.Effect) {
 		r.Index = e.Object.ID.Index()
 	}
 	size := uint64(len(v.Encoded))
-	asked := e.Sequence == 0 && !e.ReadyOnly
+	// A client may release a ref while its request is unanswered. The bytes on a peer can then no longer be pulled.
+	asked := e.Sequence == 0 && !e.ReadyOnly && (e.Object.Live() || !v.Stored || ot.IsLocal(e.Object.ID))
 	pushed := !e.ReadyOnly && !r.Overflowing && s.Flow.PushedBytes+size <= s.Flow.MayPushBytes &&
 		(!v.Stored || e.Object.HeldBy(s.ID) > 0 && !ot.Store.UnderPressure() && ot.IsLocal(e.Object.ID))
 	if asked || pushed {
