@@ -78,6 +78,10 @@ func (at *ActorTable) creations() <-chan struct{} { return at.created }
 // create adds an actor to the table and schedules its constructor.
 func (at *ActorTable) create(t *kernel.Task) {
 	before := at.byID[t.ID()]
+	if isOutdated(before, t) {
+		before.LeaveDeathToPeer()
+		at.End(before, before.Identity().OwnerDied(), true)
+	}
 	if before != nil && before.State() != lifecycle.Dead && !before.Remote() {
 		at.tasks.Fail(t, invalidSpec("a live actor has the same id as the task"))
 		return
@@ -127,6 +131,13 @@ func (at *ActorTable) create(t *kernel.Task) {
 		at.tasks.Schedule(t)
 		at.Cluster.Actors.Scheduled(a)
 	}
+}
+
+// isOutdated reports whether an actor, which may be nil, still waits to start for an owner whose successor has sent the
+// constructor t. The control plane has granted that later incarnation, so it will refuse this one.
+func isOutdated(a *kernel.Actor, t *kernel.Task) bool {
+	return a != nil && !a.Remote() && a.State() != lifecycle.Dead && a.Creation.ForwardedHere() &&
+		!a.Creation.HasRunHere() && t.ForwardedHere() && t.Attempt() > a.Incarnation()
 }
 
 // failBeforeStart adds an actor whose runtime environment cannot be set up, and fails its constructor. Its calls then
