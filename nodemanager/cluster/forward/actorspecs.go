@@ -37,6 +37,8 @@ type SpecKeeper struct {
 type keptSpec struct {
 	link *kernel.Link  // leads to the creator
 	own  *kernel.Actor // this node is the creator
+	// durable says that the actor is detached and has restarts. It needs neither a handle nor its creator.
+	durable bool
 }
 
 // specKey identifies the requests of one peer for one actor.
@@ -57,9 +59,9 @@ func (sk *SpecKeeper) keep(a *kernel.Actor) {
 	}
 	sk.Dir.Retain(a.Handle)
 	sk.Loop.GoBackground(func() {
-		l := sk.askCreator(a.Job, aid)
+		answer := sk.askCreator(a.Job, aid)
 		sk.Loop.Locked(func() {
-			if k.link = l; sk.asked[a] != k {
+			if *k = answer; sk.asked[a] != k {
 				sk.giveBack(aid, k)
 			}
 			sk.Dir.Drop(a.Handle)
@@ -67,28 +69,30 @@ func (sk *SpecKeeper) keep(a *kernel.Actor) {
 	})
 }
 
-// askCreator returns the link to an actor's creator if that node keeps the spec from now on, or else nil. It runs
-// without the lock.
-func (sk *SpecKeeper) askCreator(j *kernel.Job, aid id.Actor) *kernel.Link {
+// askCreator returns where the spec of an actor is kept from now on. It runs without the lock.
+func (sk *SpecKeeper) askCreator(j *kernel.Job, aid id.Actor) keptSpec {
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(sk.Ctx), sk.Limits.Answer)
 	defer cancel()
 	record := sk.awaitRecord(ctx, aid)
 	creator, err := id.FromBytes[id.Node](record.GetHome().GetNodeId())
 	if err != nil || creator == sk.ID || record.GetMaxRestarts() == 0 {
-		return nil
+		return keptSpec{}
+	}
+	if record.GetDetached() {
+		return keptSpec{durable: true}
 	}
 	l, err := sk.peers.LinkForCalls(ctx, j, creator, nil)
 	if err != nil {
-		return nil
+		return keptSpec{}
 	}
 	// A request that was sent must get its answer, or nobody would release the spec. The link closes if the creator is
 	// lost.
 	keep := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_KeepActorSpec{KeepActorSpec: aid[:]}}
 	if reply, err := sk.peers.Ask(sk.Ctx, l, kernel.PeerQuery(keep)); err != nil ||
 		len(reply.GetPeer().GetActorId()) == 0 {
-		return nil
+		return keptSpec{}
 	}
-	return l
+	return keptSpec{link: l}
 }
 
 // awaitRecord returns the record of an actor. It returns nil if the record is still missing after recordGrace, or if

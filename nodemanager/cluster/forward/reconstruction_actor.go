@@ -19,8 +19,11 @@ import (
 // since the call.
 func (rs *Reconstructor) calleeOf(t *kernel.Task) *kernel.Actor {
 	a := t.Target()
-	if own := rs.specs.where(a).own; own != nil && !a.Handle.Live() {
-		a = own
+	switch kept := rs.specs.where(a); {
+	case kept.own != nil && !a.Handle.Live():
+		a = kept.own
+	case kept.durable && !a.Handle.Live() && !t.Template.Job.Ended():
+		return rs.router.Callee(t.Template.Job, a.ID, nil, a.Template.Name)
 	}
 	if a == nil || !a.Handle.Live() || t.Template.Job.Ended() {
 		return a
