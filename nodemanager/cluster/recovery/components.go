@@ -63,8 +63,8 @@ func New(
 		queues: make(map[peerref.Ref][]*renewal),
 	}
 	c.Renewer.upstreams = &upstreamWatcher{
-		Shared: k.Shared, peers: p.Links, remote: r.Table, renewer: c.Renewer,
-		awaited: make(map[*kernel.Link]map[*ownership.Object]bool),
+		Shared: k.Shared, peers: p.Links, remote: r.Table, locations: r.Locations, renewer: c.Renewer,
+		awaited: make(map[*kernel.Link]map[*ownership.Object]int64),
 	}
 	c.TakeOverServer = &TakeOverServer{
 		Shared: k.Shared, jobs: k.Jobs, queries: k.Queries, ownerTransfers: c.OwnerTransfers, renewer: c.Renewer,

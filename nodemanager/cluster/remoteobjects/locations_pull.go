@@ -63,6 +63,11 @@ func (lc *Locations) pulling(o *ownership.Object) bool {
 	return t != nil && t.value == o.Value() && t.pull != nil
 }
 
+// IsArriving reports whether this node pulls an object, and has received some of its bytes.
+func (lc *Locations) IsArriving(o *ownership.Object) bool {
+	return lc.pulling(o) && lc.byID[o.ID].pull.download.Bytes() > 0
+}
+
 // pullsStalledAfter is how long this node's pulls may receive nothing before they no longer count as work that can make
 // room. Two nodes that relay values for each other could otherwise wait for each other's store forever.
 const pullsStalledAfter = time.Minute
