@@ -46,7 +46,8 @@ type node struct {
 	peers   *peerListener // nil until a peer has called the state API
 
 	stopHeartbeats context.CancelFunc
-	thaw           func() // nil unless the node is paused
+	thaw           func()        // nil unless the node is paused
+	paused         time.Duration // when its latest pause began
 
 	heard, stopping, draining, forced, lostPower bool
 	// lost is when a fault has killed the node or has let its lease expire. A node that exits without that was drained.
@@ -210,7 +211,7 @@ func (n *node) exit() {
 }
 
 // pause stops the node's process. Its timers still expire, as they would at the moment when the process continues.
-func (n *node) pause() { n.thaw = n.manager.Freeze() }
+func (n *node) pause() { n.thaw, n.paused = n.manager.Freeze(), n.machine.world.clock.Now() }
 
 func (n *node) resume() {
 	if thaw := n.thaw; thaw != nil {

@@ -5,6 +5,9 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/tests/simulator/network"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
@@ -18,6 +21,8 @@ const (
 	drainTime = time.Minute
 	// detourTime is how long a get may wait for a silent node that has only passed its ref on.
 	detourTime = 4 * time.Second
+	// silenceTime is for how long a silent node may still get tasks that could run on another node.
+	silenceTime = 1250 * time.Millisecond
 )
 
 // committedBy returns when the control plane must have what a node has recorded at some time. A disturbance only
@@ -50,6 +55,28 @@ func checkWait(h *history, x *work, reader *run, since time.Duration) {
 		return
 	}
 	h.report(needlessWait, x, "%v has waited %v for %v, although %v is healthy", reader, now-since, x, owner)
+}
+
+// checkForwarding checks the tasks among the frames that a node writes to a peer.
+func checkForwarding(h *history, n, peer *node, data []byte) {
+	since := h.clock.Now()
+	if peer.lostPower {
+		since = peer.lost
+	} else if peer.thaw != nil {
+		since = peer.paused
+	}
+	// A node that has just been paused itself still has the peer's earlier frames to read.
+	if silence := h.clock.Now() - since; silence > silenceTime && n.paused == 0 {
+		for frame := range network.Frames(data) {
+			if kindOf(frame) != mobulav1.FrameKind_FRAME_KIND_SUBMIT {
+				continue
+			}
+			x := h.byID[id.Task(decode[mobulav1.Submit](frame[wire.HeaderSize:]).GetTaskId())]
+			if x != nil && x.op.Kind == scenario.Task && x.group == nil && x.affinity() == nil {
+				h.report(sentToSilentNode, x, "%v sends %v to %v, which has been silent for %v", n, x, peer, silence)
+			}
+		}
+	}
 }
 
 // checkRepetition checks that a node sends no command twice before the first fault.

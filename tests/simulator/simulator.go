@@ -107,7 +107,10 @@ func newWorld(s *scenario.Scenario, detail Detail, trace io.Writer) *world {
 	w.history = newHistory(w.clock, detail, trace)
 	w.wiring = newWiring(w.clock, w.history)
 	w.servers = newServers(w.clock, w.history, w.wiring)
-	w.wiring.onFrames = w.checkReturnedRefs
+	w.wiring.onFrames = func(n, peer *node, data []byte) {
+		w.checkReturnedRefs(n, peer, data)
+		checkForwarding(w.history, n, peer, data)
+	}
 	w.faults = newInjector(w)
 	for i := range s.Nodes {
 		w.machines = append(w.machines, &machine{world: w, number: scenario.Node(i + 1)})

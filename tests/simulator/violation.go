@@ -56,6 +56,7 @@ const (
 	twoConnections     Symptom = "12: a node uses two connections to one peer"
 	drainHangs         Symptom = "13: a drain does not end although nothing blocks it"
 	needlessWait       Symptom = "13: a get waits for a node that it does not need"
+	sentToSilentNode   Symptom = "13: a task that may run anywhere is sent to a silent node"
 	repeatedCommand    Symptom = "13: a node repeats a command in a healthy cluster"
 	survivesStop       Symptom = "14: work runs although the program has stopped it"
 	wrongCause         Symptom = "14: the record of an actor is wrong about its kill"

@@ -66,6 +66,7 @@ func New(
 		rooms:    &roomFinder{Shared: k.Shared, peers: p.Links, remote: r.Table, nodes: c.Nodes},
 		decliner: &decliner{Shared: k.Shared, tasks: x.Tasks, actors: x.Actors},
 	}
+	c.Spillback.silence = &silenceChecker{Shared: k.Shared, peers: p.Links, sendBacklog: c.Spillback.sendBacklog}
 	yielder := &groupYielder{
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, groups: x.Groups, waiting: make(map[*kernel.Group]bool),
 	}

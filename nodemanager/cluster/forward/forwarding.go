@@ -17,12 +17,13 @@ type forwarding struct {
 	freeNumbers  []uint32                    // template numbers that can be reused
 	sequence     uint64                      // the sequence number of the last forwarded task
 	forwarded    map[uint64]*forwardedTask   // by sequence number
-	backlog      []*kernel.Task              // tasks that wait for credit, in order
+	backlog      []*kernel.Task              // tasks that wait for credit or for silenceChecker, in order
 	capacity     map[*kernel.Template]*remoteCapacity
-	unrepeatable int                 // how many of the tasks that use the capacity must not be repeated
-	selectedFor  *kernel.Template    // the template for which the peer was selected
-	hint         uint32              // how many tasks of that template the peer had room for at the time
-	heardAt      int64               // when the latest result or capacity report has arrived
+	unrepeatable int              // how many of the tasks that use the capacity must not be repeated
+	selectedFor  *kernel.Template // the template for which the peer was selected
+	hint         uint32           // how many tasks of that template the peer had room for at the time
+	heardAt      int64            // when the latest result, capacity report or answer to a check has arrived
+	silence      silence
 	roundTrip    scheduler.RoundTrip // measured with the requests for capacity reports
 
 	// For the id of each unfinished stream, the sequence number under which it was last forwarded.

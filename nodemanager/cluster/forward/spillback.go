@@ -44,6 +44,7 @@ type Spillback struct {
 	nodes        *NodeKinds
 	rooms        *roomFinder
 	decliner     *decliner
+	silence      *silenceChecker
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
 	scratchSubmit mobulav1.Submit
@@ -196,7 +197,7 @@ func (sb *Spillback) forwardNext(t *kernel.Template) {
 // connection is lost and the link has not ended yet, because a task that was never sent keeps its retries.
 func (sb *Spillback) Forward(l *kernel.Link, t *kernel.Task) {
 	fw := forwardingOf(l)
-	if len(fw.backlog) > 0 || !peers.MaySubmit(l) {
+	if len(fw.backlog) > 0 || fw.silence.holdsBacklog || !peers.MaySubmit(l) {
 		fw.backlog = append(fw.backlog, t)
 		return
 	}
@@ -246,8 +247,12 @@ func (sb *Spillback) Forward(l *kernel.Link, t *kernel.Task) {
 
 // OnCredit handles new credit from a peer, and sends as much of the backlog as the credit allows.
 func (sb *Spillback) OnCredit(s *kernel.Session, m *mobulav1.Credit) error {
-	l := s.Link
-	peers.RaiseCredit(l, m.GetBytes(), m.GetCount())
+	peers.RaiseCredit(s.Link, m.GetBytes(), m.GetCount())
+	sb.sendBacklog(s.Link)
+	return nil
+}
+
+func (sb *Spillback) sendBacklog(l *kernel.Link) {
 	fw := forwardingOf(l)
 	backlog := fw.backlog
 	fw.backlog = nil
@@ -256,7 +261,6 @@ func (sb *Spillback) OnCredit(s *kernel.Session, m *mobulav1.Credit) error {
 			sb.Forward(l, t)
 		}
 	}
-	return nil
 }
 
 // Abandon stops waiting for a forwarded task. If the peer may still be running the task, its arguments stay held until

@@ -115,7 +115,7 @@ func (sb *Spillback) forwardBySpread(t *kernel.Task) bool {
 	}
 	l := j.Links[search.spreadTurn-1]
 	if l.Session == nil || l.Draining ||
-		sb.rooms.capacityAt(l, t.Template) == 0 && !forwardingOf(l).unreported(t.Template) {
+		sb.rooms.capacityAt(l, t.Template) == 0 && !forwardingOf(l).unreported(t.Template) || !sb.silence.mayUse(l) {
 		return false
 	}
 	sb.Lifecycle.ForwardedDirectly(&t.Task, &l.Executor, sb.Loop.Now())

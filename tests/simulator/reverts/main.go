@@ -59,6 +59,10 @@ var reverts = []revert{
 		"the loser of a claim renews what the winner's task needs", "nodemanager/cluster/recovery/objectclaimer.go",
 		"\t\tcase kernel.AwaitingOwner(o):\n", "\t\tcase false:\n",
 	},
+	{
+		"a spread task is not sent to a silent node", "nodemanager/cluster/forward/spillback_spread.go",
+		" || !sb.silence.mayUse(l)", "",
+	},
 }
 
 // The seeds run in batches, until one of them fails. The scripted scenarios take longer than the first batches, so they
