@@ -60,6 +60,19 @@ func group(id scenario.Var) op { return op{ID: id, Kind: scenario.Group, Bundles
 
 func inGroup(id, group scenario.Var) op { return op{ID: id, Kind: scenario.Task, Group: group} }
 
+// wrap returns a script that puts a ref into a value on each of some nodes in turn. It binds the variable 90 to the
+// outermost value.
+func wrap(id, ref scenario.Var, nodes ...scenario.Node) ops {
+	body := ops{{ID: 90, Kind: scenario.Put, Refs: vars{ref}}}
+	if len(nodes) > 1 {
+		body = append(ops{{ID: id + 1, Kind: scenario.Put, Refs: vars{ref}}}, wrap(id+3, id+1, nodes[1:]...)...)
+	}
+	return ops{
+		{ID: id, Kind: scenario.Task, On: nodes[0], Refs: vars{ref}, Body: body, Returns: vars{90}},
+		get(id+2, id),
+	}
+}
+
 func restarts(o *op) { o.Retries = 1 }
 
 func with(o op, change func(*op)) op {
@@ -97,6 +110,12 @@ var orphanCases = map[string]orphanCase{
 			isolated(1, 2, isolated(2, 3), isolated(3, 4), give(4, 2, 3), give(5, 3, 2),
 				endlessCall(6, 2), endlessCall(7, 3)),
 		},
+		want: []string{"actor v2 in w1@n3 stops"},
+	},
+	"an orphan holds itself through values that alternate between nodes": {
+		script: ops{isolated(1, 2, isolated(2, 3), op{
+			ID: 3, Kind: scenario.Call, Target: 2, Refs: vars{2}, Body: append(wrap(10, 2, 4, 5, 4, 5), keep(4, 90)),
+		}, get(5, 3), endlessCall(6, 2))},
 		want: []string{"actor v2 in w1@n3 stops"},
 	},
 	"an orphan that holds itself has outlived the handle of its owner": {
