@@ -256,6 +256,7 @@ func (s *Sender) unanswered(p *heartbeater, failure *status.Status) error {
 	if outage.Certain.After(p.heard) && time.Since(p.heard) < p.lease &&
 		time.Since(p.answered) < cmp.Or(s.OutageTimeout, outageTimeout) {
 		s.extend(p, outage.Certain)
+		s.Node.NoteOutage()
 	}
 	if !p.bound || time.Since(p.heard) < p.lease {
 		return nil

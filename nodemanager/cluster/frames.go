@@ -33,6 +33,11 @@ func (c eventPort) peerFrame(s *kernel.Session, f *kernel.Inbound) error {
 		return kernel.HandleFrame(s, payload, c.onNotice)
 	case mobulav1.FrameKind_FRAME_KIND_HOLD:
 		return kernel.HandleFrame(s, payload, c.onHold)
+	case mobulav1.FrameKind_FRAME_KIND_RELEASE:
+		if m := new(mobulav1.Release); c.Execution.PeerCopies.Any(s) && m.UnmarshalVT(payload) == nil {
+			c.Execution.PeerCopies.OnReleased(s, m.GetObjectIds())
+		}
+		return c.clients.Frame(s, f)
 	case mobulav1.FrameKind_FRAME_KIND_TEMPLATE:
 		return kernel.HandleFrame(s, payload, c.onTemplate)
 	case mobulav1.FrameKind_FRAME_KIND_QUERY:
@@ -48,11 +53,15 @@ func (c eventPort) peerFrame(s *kernel.Session, f *kernel.Inbound) error {
 
 // onVacancy routes a notice about a drain, or a frame about capacity.
 func (c eventPort) onVacancy(s *kernel.Session, m *mobulav1.Vacancy) error {
-	if m.GetDraining() != mobulav1.Draining_DRAINING_UNSPECIFIED {
+	switch m.GetDraining() {
+	case mobulav1.Draining_DRAINING_UNSPECIFIED:
+		return c.Forwarding.Spillback.OnCapacityReport(s, m)
+	case mobulav1.Draining_DRAINING_COPIED:
+		return c.Execution.PeerCopies.OnCopied(s, m.GetCopiedObjectIds())
+	default:
 		c.Recovery.Drains.OnNotice(s.Link, m)
 		return nil
 	}
-	return c.Forwarding.Spillback.OnCapacityReport(s, m)
 }
 
 // onNotice routes an announcement of a peer. Output and warnings are passed on towards the driver.

@@ -32,6 +32,9 @@ func (m Membership) DeathsSettled(settled deaths.Digest) {
 	m.c.Loop.Locked(func() { m.c.Peers.Settler.OnSettled(settled) })
 }
 
+// NoteOutage reports that the servers have no leader, so that they cannot declare a death now.
+func (m Membership) NoteOutage() { m.c.Loop.Locked(m.c.Recovery.Renewer.OnOutage) }
+
 // Reserved signals that the next heartbeat should be sent at once. That is so after the node has registered, while
 // deaths are being settled, and after a placement group has reserved or released resources here. The control plane sets
 // capacity aside for a group until it gets the node's next heartbeat.

@@ -31,6 +31,10 @@ func (c objectPort) SendResult(s *kernel.Session, o *ownership.Object, sequence 
 	c.Remote.Table.SendResult(s, o, sequence)
 }
 
+func (c objectPort) Replaced(old, successor *ownership.Object) {
+	c.Remote.Lenders.OnReplaced(old, successor, c.Recovery.Renewer.IsRenewing(old))
+}
+
 func (c objectPort) Freed(o *ownership.Object) (cached bool) {
 	c.Remote.Lineage.ObjectFreed(o)
 	if v := o.Value(); v != nil && v.Stored {

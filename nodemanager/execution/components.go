@@ -7,6 +7,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/objects"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/workers"
 )
 
@@ -32,6 +33,7 @@ type Components struct {
 	Reconnector       *Reconnector
 	ReconnectNotifier *ReconnectNotifier
 	Drainer           *Drainer
+	PeerCopies        *PeerCopies
 	Sessions          *SessionServer
 }
 
@@ -95,9 +97,10 @@ func New(
 		Shared: k.Shared, actors: c.Actors, tasks: c.Tasks, objects: o.Table, resolver: c.Resolver,
 	}
 	c.ReconnectNotifier = &ReconnectNotifier{Shared: k.Shared, jobs: k.Jobs, actors: c.Actors, groups: c.Groups}
+	c.PeerCopies = &PeerCopies{Shared: k.Shared, bySession: make(map[ownership.Session]map[id.Object]bool)}
 	c.Drainer = &Drainer{
 		Shared: k.Shared, recorder: k.Recorder, events: k.Events, jobs: k.Jobs, actors: c.Actors,
-		notifier: c.ReconnectNotifier,
+		notifier: c.ReconnectNotifier, copies: c.PeerCopies,
 	}
 	c.Sessions = &SessionServer{
 		Shared: k.Shared, overflow: o.Overflow, activity: c.Activity, storage: o.Storage, jobs: k.Jobs,

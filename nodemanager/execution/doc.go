@@ -4,9 +4,9 @@
 // [ActorTable] follow work from its submission until it has finished, and [Dispatcher] sends it to a worker. Package
 // lifecycle decides whether a task is retried and whether an actor restarts, and this package carries that out.
 // [GroupTable] reserves placement groups, [OrphanTable] stops work whose creator has died, and [Drainer] takes the node
-// out of service. [ReconnectNotifier] tells the drivers of a draining node to reconnect to another one, and
-// [Reconnector] gives a driver that has reconnected its earlier objects. These components call each other within one
-// event, so they share a package.
+// out of service. [PeerCopies] has the holds that do not delay a drain. [ReconnectNotifier] tells the drivers of a
+// draining node to reconnect to another one, and [Reconnector] gives a driver that has reconnected its earlier objects.
+// These components call each other within one event, so they share a package.
 //
 // Work may come from a peer or go to a peer. This package knows that, because errors and trust differ. It leaves all
 // else about peers to [kernel.Cluster]. peerrules.go names the rules for a client that is a node.

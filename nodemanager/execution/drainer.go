@@ -39,6 +39,7 @@ type Drainer struct {
 	jobs     *kernel.JobTable
 	actors   *ActorTable
 	notifier *ReconnectNotifier
+	copies   *PeerCopies
 
 	progress drainProgress
 }
@@ -143,8 +144,8 @@ func (dn *Drainer) leaveWhenIdle() {
 	}
 }
 
-// neededByPeers counts the large values that peers hold, and that this node stores or owns. It is called without the
-// node's lock.
+// neededByPeers counts the large values that this node stores or owns, and that peers hold without a copy of their own.
+// It is called without the node's lock.
 func (dn *Drainer) neededByPeers() (count int, size uint64, err error) {
 	err = kernel.Scan(dn.Ctx, dn.Loop, dn.Dir.All(), kernel.ScanPiece, func(o *ownership.Object) {
 		v, remote := o.Value(), dn.Cluster.Objects.Source(o.ID).Link
@@ -154,7 +155,7 @@ func (dn *Drainer) neededByPeers() (count int, size uint64, err error) {
 		holders, _ := o.Holders()
 		if slices.ContainsFunc(holders, func(s ownership.Session) bool {
 			h := dn.Loop.Session(s)
-			return h != nil && h.Link != nil && (remote == nil || h.Link.Node != remote.Node)
+			return h != nil && h.Link != nil && (remote == nil || h.Link.Node != remote.Node) && !dn.copies.has(s, o.ID)
 		}) {
 			count, size = count+1, size+v.Size
 		}

@@ -41,3 +41,5 @@ func (dn *Drainer) StopRepeating() { dn.progress.announced = math.MaxInt64 }
 func MarkMoved(driver *kernel.Session) {
 	reconnectionOf(driver).move = driverMove{told: mobulav1.Notice_DRAIN_MOVE, left: true}
 }
+
+func (dn *Drainer) NeededByPeers() (count int, size uint64, err error) { return dn.neededByPeers() }

@@ -181,6 +181,7 @@ func (ts *TaskTable) replace(old, o *ownership.Object, oid id.Object) error {
 	}
 	if old != nil {
 		ts.Dir.MoveHolds(old, o)
+		ts.Cluster.Objects.Replaced(old, o)
 		o.SharedAcrossJobs = old.SharedAcrossJobs // Some of those holds may belong to other jobs.
 	}
 	return nil

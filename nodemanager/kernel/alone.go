@@ -33,6 +33,7 @@ func (noObjects) Request(*ownership.Object)                          {}
 func (noObjects) ClearLoss(*ownership.Object)                        {}
 func (noObjects) Pull(*ownership.Object, func()) bool                { return false }
 func (noObjects) SendResult(*Session, *ownership.Object, uint64)     {}
+func (noObjects) Replaced(_, _ *ownership.Object)                    {}
 func (noObjects) Freed(*ownership.Object) bool                       { return false }
 func (noObjects) EvictCache() bool                                   { return false }
 func (noObjects) Receiving() bool                                    { return false }

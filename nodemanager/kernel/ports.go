@@ -47,6 +47,8 @@ type ObjectPort interface {
 	Pull(o *ownership.Object, then func()) (waits bool)
 	// SendResult sends an outcome to a peer. sequence is that of a forwarded task, or 0 for a borrowed object.
 	SendResult(s *Session, o *ownership.Object, sequence uint64)
+	// Replaced reports that the holders of an object have moved to a new object with the same id.
+	Replaced(old, successor *ownership.Object)
 	// Freed reports that nobody holds an object any more. The node frees its stored bytes unless they are cached.
 	Freed(o *ownership.Object) (cached bool)
 	// EvictCache frees the cached copies, and reports whether there were any.

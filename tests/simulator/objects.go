@@ -112,11 +112,23 @@ func (h *history) isNamedElsewhere(x *work) bool {
 func (h *history) needsRecord(x *work) bool {
 	owner, j := x.owner(), x.parent.job
 	hasSmallValue := !x.op.Stored && (x.delivered || h.isSafe(x))
-	isCopied := x.op.Stored && owner.draining // The holders have pulled it.
-	if !hasSmallValue && !isRecordable(h, x) || isCopied || x.failed || h.reasonToStop(x) != "" ||
+	if !hasSmallValue && !isRecordable(h, x) || x.failed || h.reasonToStop(x) != "" ||
 		j.hasEnded() && !h.hasDetachedActor(j) || owner == j.driver.node && !x.outlivesDriver || isCut(h) ||
 		mayLackBudget(h, x) {
 		return false
 	}
-	return slices.ContainsFunc(h.processes, func(p *process) bool { return p.node != owner && h.holds(p, x) })
+	return slices.ContainsFunc(h.processes, func(p *process) bool {
+		return p.node != owner && h.holds(p, x) && !hasRestored(h, p.node, x)
+	})
+}
+
+// hasRestored reports whether a node has restarted a detached actor of a lost node, whose stored spec has the small
+// value of some work. The node then has a value of its own, and does not hold the ref at its owner.
+func hasRestored(h *history, n *node, x *work) bool {
+	return !x.op.Stored && slices.ContainsFunc(h.works, func(a *work) bool {
+		in := a.liveIncarnation()
+		return a.op.Detached && slices.Contains(a.passed, x) && a.owner().isDown() && in != nil &&
+			in.process.node == n &&
+			len(a.incarnations) > 1
+	})
 }

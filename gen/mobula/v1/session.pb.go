@@ -304,6 +304,8 @@ const (
 	Draining_DRAINING_LAST Draining = 2
 	// The answer to DRAINING_LAST: the sender has no more calls to send.
 	Draining_DRAINING_QUIET Draining = 3
+	// An answer to DRAINING_BEGUN and DRAINING_LAST: the sender has pulled the values in `copied_object_ids`.
+	Draining_DRAINING_COPIED Draining = 4
 )
 
 // Enum value maps for Draining.
@@ -313,12 +315,14 @@ var (
 		1: "DRAINING_BEGUN",
 		2: "DRAINING_LAST",
 		3: "DRAINING_QUIET",
+		4: "DRAINING_COPIED",
 	}
 	Draining_value = map[string]int32{
 		"DRAINING_UNSPECIFIED": 0,
 		"DRAINING_BEGUN":       1,
 		"DRAINING_LAST":        2,
 		"DRAINING_QUIET":       3,
+		"DRAINING_COPIED":      4,
 	}
 )
 
@@ -2776,9 +2780,11 @@ type Vacancy struct {
 	// With DRAINING_LAST: how often the sender has entered that phase. DRAINING_QUIET repeats the number.
 	DrainRound uint32 `protobuf:"varint,15,opt,name=drain_round,json=drainRound,proto3" json:"drain_round,omitempty"`
 	// With `asks`: the actors have found no other bundle, so they may use one that has resources which they do not need.
-	AnyBundle     bool `protobuf:"varint,16,opt,name=any_bundle,json=anyBundle,proto3" json:"any_bundle,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AnyBundle bool `protobuf:"varint,16,opt,name=any_bundle,json=anyBundle,proto3" json:"any_bundle,omitempty"`
+	// With DRAINING_COPIED: objects, 20 bytes each, that the sender still holds at their draining owner. These holds do not delay the drain.
+	CopiedObjectIds []byte `protobuf:"bytes,17,opt,name=copied_object_ids,json=copiedObjectIds,proto3" json:"copied_object_ids,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Vacancy) Reset() {
@@ -2922,6 +2928,13 @@ func (x *Vacancy) GetAnyBundle() bool {
 		return x.AnyBundle
 	}
 	return false
+}
+
+func (x *Vacancy) GetCopiedObjectIds() []byte {
+	if x != nil {
+		return x.CopiedObjectIds
+	}
+	return nil
 }
 
 // Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
@@ -7543,7 +7556,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
 	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
-	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\x91\x04\n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xbd\x04\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -7565,7 +7578,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\vdrain_round\x18\x0f \x01(\rR\n" +
 	"drainRound\x12\x1d\n" +
 	"\n" +
-	"any_bundle\x18\x10 \x01(\bR\tanyBundle\"\xf9\x02\n" +
+	"any_bundle\x18\x10 \x01(\bR\tanyBundle\x12*\n" +
+	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\"\xf9\x02\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +
@@ -8015,12 +8029,13 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vROLE_DRIVER\x10\x01\x12\x0f\n" +
 	"\vROLE_WORKER\x10\x02\x12\r\n" +
-	"\tROLE_NODE\x10\x03*_\n" +
+	"\tROLE_NODE\x10\x03*t\n" +
 	"\bDraining\x12\x18\n" +
 	"\x14DRAINING_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eDRAINING_BEGUN\x10\x01\x12\x11\n" +
 	"\rDRAINING_LAST\x10\x02\x12\x12\n" +
-	"\x0eDRAINING_QUIET\x10\x03*^\n" +
+	"\x0eDRAINING_QUIET\x10\x03\x12\x13\n" +
+	"\x0fDRAINING_COPIED\x10\x04*^\n" +
 	"\vNameOutcome\x12\x1c\n" +
 	"\x18NAME_OUTCOME_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12NAME_OUTCOME_STAYS\x10\x01\x12\x19\n" +

@@ -76,6 +76,9 @@ func (ds *DeathSettler) Begin(l *kernel.Link) {
 	ds.unfinished[l].count++
 }
 
+// Prolong counts the time of a link's unfinished renewals from now.
+func (ds *DeathSettler) Prolong(l *kernel.Link) { ds.unfinished[l].since = ds.Loop.Now() }
+
 // End reverses Begin.
 func (ds *DeathSettler) End(l *kernel.Link) {
 	if ds.unfinished[l].count--; ds.unfinished[l].count == 0 {

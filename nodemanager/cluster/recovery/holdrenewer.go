@@ -29,7 +29,7 @@ const redirectsMax = 64
 // Invariants:
 //   - An object has at most one renewal. A renewal is in one queue, in one query, or in one ownership transfer.
 //   - Readers wait for a renewal for at most kernel.Limits.Answer in each phase. They then get an error, but the
-//     renewal continues while the owner lives.
+//     renewal continues while the owner lives. That time begins again after an outage of the servers, which is limited.
 //   - Holds form no cycle, because a node lends an object only if it holds that object nowhere else.
 //
 // run and ask run without the lock.
@@ -51,6 +51,8 @@ type HoldRenewer struct {
 
 	byObject map[*ownership.Object]*renewal
 	queues   map[peerref.Ref][]*renewal // a peer has an entry while a goroutine asks it
+	// undeclaredUntil is until when an owner may be dead without a declaration, because the servers have had no leader.
+	undeclaredUntil int64
 }
 
 // renewalPhase says whom a renewal asks.
@@ -252,10 +254,14 @@ func (hr *HoldRenewer) onReply(peer peerref.Ref, l *kernel.Link, batch []*renewa
 	return again
 }
 
+// OnOutage is called repeatedly while the servers have no leader. Only a declared death starts a takeover, so readers
+// wait until the next leader has had time to declare one.
+func (hr *HoldRenewer) OnOutage() { hr.undeclaredUntil = hr.Loop.Now() + int64(hr.Limits.Answer) }
+
 // onFailure handles a query without an answer. It reports whether some renewals must ask again after a pause.
 func (hr *HoldRenewer) onFailure(peer peerref.Ref, batch []*renewal) (again bool) {
 	for _, x := range batch {
-		if late := hr.Loop.Now() >= x.deadline; late && x.phase == askingOthers {
+		if late := hr.Loop.Now() >= max(x.deadline, hr.undeclaredUntil); late && x.phase == askingOthers {
 			hr.askNext(x)
 			continue
 		} else if late {

@@ -108,7 +108,7 @@ func (hr *HoldRenewer) AskOwnerInstead(l *kernel.Link, t *kernel.Task, o *owners
 	cause := errorvalue.Decode(failure)
 	interrupted := t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED ||
 		t.Stopped() != nil && cause.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST
-	if !interrupted || x == nil && lent.Link == nil || !hr.mayOutlast(o) {
+	if !interrupted || !hr.mayOutlast(o) || x == nil && lent.Link == nil && !hr.outlivesCaller(l, t, o) {
 		return false
 	}
 	b := remoteobjects.NewBorrowed(t.Template.Job, true)
@@ -117,27 +117,35 @@ func (hr *HoldRenewer) AskOwnerInstead(l *kernel.Link, t *kernel.Task, o *owners
 		b.SetOwner(x.owner)
 		hr.suspend(x)
 	} else {
-		b.SetOwner(hr.lenders.Take(o).Owner)
+		if hr.lenders.Take(o); lent.Link == nil {
+			lent = remoteobjects.Lender{Link: l, Owner: l.Ref()}
+		}
+		b.SetOwner(lent.Owner)
 		hr.start(&renewal{object: o, owner: lent.Owner, from: lent.Link, cause: l.Lost(nil), lasting: true})
 	}
 	hr.Dir.Drop(o) // This node is no longer its producer.
 	return true
 }
 
-// onPeerDraining gives up the lasting holds at a draining peer on the values that this node has a copy of. The peer
-// cannot leave before that.
-func (hr *HoldRenewer) onPeerDraining(l *kernel.Link) {
+// outlivesCaller reports whether this node has kept the result of a call after the death of the caller's node. Such a
+// result has no lasting hold any more.
+func (hr *HoldRenewer) outlivesCaller(l *kernel.Link, t *kernel.Task, o *ownership.Object) bool {
+	return t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && hr.peers.HasDied(l.Ref()) &&
+		!kernel.HeldOnlyBy(t.From, o)
+}
+
+// onPeerDraining handles the lasting holds at a draining peer on the values that this node has a copy of. The peer
+// cannot leave before that. A hold moves to the owner, unless the peer is the owner. It returns the ids of the objects
+// that stay held at the peer.
+func (hr *HoldRenewer) onPeerDraining(l *kernel.Link) (copied []byte) {
 	for _, o := range hr.lenders.LentOver(l) {
-		if v := o.Value(); v == nil || !v.Stored || hr.remote.UpstreamOf(o) != nil || hr.byObject[o] != nil {
-			continue
-		}
-		if x := hr.lenders.Take(o); x.Owner.Node != l.Node {
-			hr.start(&renewal{object: o, owner: x.Owner, from: l, cause: l.Lost(nil), lasting: true})
-			continue
-		}
-		remoteobjects.ReleaseAt(hr.Loop, l, o.ID)
-		if b, ok := o.Producer.(*remoteobjects.Borrowed); ok {
-			b.SetOwner(peerref.Ref{})
+		switch v := o.Value(); {
+		case v == nil || !v.Stored || hr.remote.UpstreamOf(o) != nil || hr.byObject[o] != nil:
+		case hr.lenders.Entry(o).Owner.Node == l.Node:
+			copied = append(copied, o.ID[:]...)
+		default:
+			hr.start(&renewal{object: o, owner: hr.lenders.Take(o).Owner, from: l, cause: l.Lost(nil), lasting: true})
 		}
 	}
+	return copied
 }

@@ -19,6 +19,11 @@ const ownersMax = 8
 // onDeath renews the lasting holds on the objects of dead owners that this node has at other nodes. Those nodes may not
 // have this node's copies.
 func (hr *HoldRenewer) onDeath() {
+	for _, x := range hr.byObject {
+		if x.counted && x.phase == askingOwner && hr.peers.HasDied(x.owner) {
+			hr.settler.Prolong(x.from) // The link may have closed long ago, and the claims are still to be made.
+		}
+	}
 	for _, x := range hr.remote.LastingHolds() {
 		if b, ok := x.Object.Producer.(*remoteobjects.Borrowed); ok && hr.isStranded(x.Object, x.Link, b.Owner) {
 			hr.move(x, b, ownerDied(b.Owner))
@@ -71,6 +76,9 @@ func (hr *HoldRenewer) onOwnerGone(all []*renewal) {
 func (hr *HoldRenewer) borrow(o *ownership.Object, cause *mobulav1.ErrorValue, owners ...peerref.Ref) {
 	if last := len(owners) - 1; hr.byObject[o] == nil {
 		owner, lost := owners[last], slices.Clone(owners[:last])
+		if b, ok := o.Producer.(*remoteobjects.Borrowed); ok && !b.Owner.Known() {
+			b.SetOwner(owners[0]) // This node's records name it. Its claims lead to all later owners.
+		}
 		hr.start(&renewal{
 			object:  o,
 			owner:   owner,

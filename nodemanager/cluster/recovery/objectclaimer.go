@@ -193,6 +193,8 @@ func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object
 				oc.lineage.Claim(x.job, x.latest(), o.ID)
 				if v != nil && v.Stored {
 					copies = append(copies, o)
+				} else if b, ok := o.Producer.(*remoteobjects.Borrowed); ok {
+					b.TakeOver()
 				}
 			}
 		case kernel.OwnerLost(o):

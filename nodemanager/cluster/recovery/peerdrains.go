@@ -1,7 +1,11 @@
 package recovery
 
 import (
+	"slices"
+
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/execution"
@@ -11,8 +15,8 @@ import (
 // drainPullsMax is how many values a node pulls from a draining peer at a time.
 const drainPullsMax = 64
 
-// PeerDrains cooperates when a peer is draining: it pauses calls, pulls the values that this node needs, and moves the
-// holds away. It has no state.
+// PeerDrains cooperates when a peer is draining: it pauses calls, pulls the values that this node needs, and tells the
+// peer about those copies. It has no state.
 type PeerDrains struct {
 	*kernel.Shared
 	drainer *execution.Drainer
@@ -36,5 +40,8 @@ func (pd *PeerDrains) OnNotice(l *kernel.Link, m *mobulav1.Vacancy) {
 			&mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_QUIET, DrainRound: round})
 	}
 	pd.remote.PullAll(l, drainPullsMax)
-	pd.renewer.onPeerDraining(l)
+	for ids := range slices.Chunk(pd.renewer.onPeerDraining(l), wire.RefsPerFrame*id.ObjectSize) {
+		pd.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_VACANCY,
+			&mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_COPIED, CopiedObjectIds: ids})
+	}
 }

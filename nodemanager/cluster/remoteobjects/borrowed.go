@@ -21,6 +21,7 @@ type Borrowed struct {
 	found      *mobulav1.ActorFound // set if the object is the handle of an actor that was found by name
 	Name       *mobulav1.GetActor   // the lookup that found the actor, if the actor is detached
 	pulled     bool                 // the bytes are local, and may be cached when the object is freed
+	takenOver  bool                 // the owner is gone, and this node serves its own copy of the value
 	Renewing   bool                 // readers wait for recovery.HoldRenewer
 	Loss       *mobulav1.ErrorValue // the object's error if that renewal fails
 	left       *kernel.Link         // a silent upstream from which the hold has moved, or nil
@@ -74,6 +75,15 @@ func (b *Borrowed) NoteFormerOwners(lost []peerref.Ref) { b.formerOwners = lost 
 
 // FormerOwners returns what NoteFormerOwners has recorded.
 func (b *Borrowed) FormerOwners() []peerref.Ref { return slices.Clone(b.formerOwners) }
+
+// TakeOver notes that the owner is gone, and that this node serves its own copy of a value that is no handle.
+func (b *Borrowed) TakeOver() { b.takenOver = true }
+
+// isTakenOver reports whether TakeOver was called for an object.
+func isTakenOver(o *ownership.Object) bool {
+	b, ok := o.Producer.(*Borrowed)
+	return ok && b.takenOver
+}
 
 // Leave notes that the hold moves away from an upstream whose link stays open. That peer may still send the outcome,
 // although it no longer holds the refs in it for this node.

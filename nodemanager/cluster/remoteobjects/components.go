@@ -44,8 +44,8 @@ func New(k *kernel.Components, o *objects.Components, x *execution.Components, p
 		searches: make(map[*kernel.Link]int),
 	}
 	c.Lineage = &Lineage{
-		Shared: k.Shared, overflow: o.Overflow, recorder: k.Recorder, jobs: k.Jobs, remote: c.Table, barrier: p.Barrier,
-		store: &recordWriter{Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs},
+		Shared: k.Shared, overflow: o.Overflow, recorder: k.Recorder, jobs: k.Jobs, remote: c.Table, peers: p.Links,
+		barrier: p.Barrier, store: &recordWriter{Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs},
 	}
 	c.Locations.remote, c.Table.lineage = c.Table, c.Lineage
 	return c

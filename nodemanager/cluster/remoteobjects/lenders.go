@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/peerref"
@@ -59,6 +60,26 @@ func (ln *Lenders) Release(o *ownership.Object) {
 	if l := ln.Take(o).Link; l != nil {
 		ReleaseAt(ln.Loop, l, o.ID)
 	}
+}
+
+// OnReplaced takes a lasting hold on the result of a forwarded task, if this node keeps the ref of the earlier object
+// with that id. That happens when an owner has this node run a task again. The earlier object's hold ends with it.
+// renewing says that this node is renewing that hold.
+func (ln *Lenders) OnReplaced(old, successor *ownership.Object, renewing bool) {
+	l := SubmitterOf(successor)
+	if l == nil || IsHandleOfLocal(successor) || ln.LinkOf(old) == nil && !renewing && !ln.isHeldByWorker(successor) {
+		return
+	}
+	ln.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_HOLD, &mobulav1.Hold{ObjectIds: successor.ID[:]})
+	ln.Add(successor, l, l.Ref())
+}
+
+func (ln *Lenders) isHeldByWorker(o *ownership.Object) bool {
+	holders, _ := o.Holders()
+	return slices.ContainsFunc(holders, func(number ownership.Session) bool {
+		s := ln.Loop.Session(number)
+		return s != nil && s.Worker != nil
+	})
 }
 
 // LentOver returns the objects whose entries have a link, in the order of their ids.

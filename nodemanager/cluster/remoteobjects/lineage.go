@@ -41,6 +41,7 @@ type Lineage struct {
 	recorder *recorder.Recorder
 	jobs     *kernel.JobTable
 	remote   *Table
+	peers    *peers.Links
 	barrier  *peers.Barrier
 	store    *recordWriter
 }
@@ -115,11 +116,12 @@ func (lg *Lineage) OnHeld(m *mobulav1.Hold) error {
 	return nil
 }
 
-// Write writes the record of an object that this node owns, or of an actor that it runs. It returns the record, or nil
-// if the object gets none.
+// Write writes the record of an object that this node owns or has taken over, or of an actor that it runs. It returns
+// the record, or nil if the object gets none.
 func (lg *Lineage) Write(o *ownership.Object) *ownertransfer.Record {
 	j, t := kernel.JobOf(o), kernel.TaskOfObject(o)
-	if j == nil || j.Ended() || !ownedHere(j, o) && !IsHandleOfLocal(o) || !mayOutliveNode(j, t) && !isPutOfWorker(o) {
+	if j == nil || j.Ended() || !ownedHere(j, o) && !IsHandleOfLocal(o) && !isTakenOver(o) ||
+		!mayOutliveNode(j, t) && !isPutOfWorker(o) {
 		return nil
 	}
 	r := lg.recordOf(j, o, lineageValueMax, ownertransfer.DepthMax)
@@ -254,7 +256,7 @@ func (lg *Lineage) recordOf(j *kernel.Job, o *ownership.Object, valueMax uint64,
 			r = lg.addTaskRecord(o.ID, t.Template, withLifetime(a.Spec.Raw, t), a.Spec.Refs, depth)
 			a.Lineage.RecordAttempted(r != nil)
 		}
-	case kernel.IsBorrowed(o) && kernel.MayBeHandle(o) && v.Size <= handleValueMax:
+	case kernel.IsBorrowed(o) && kernel.MayBeHandle(o) && v.Size <= handleValueMax && !isTakenOver(o):
 		// A handle needs a hold, and not just its value.
 	case v != nil && !v.Stored && v.Size <= valueMax && !lg.overflow.OnDisk(v):
 		r = lg.addRecord(j, o.ID, &mobulav1.Will{Value: lg.overflow.Encoded(o)}, nil, v.Refs, depth)
@@ -318,6 +320,8 @@ func (lg *Lineage) addRecord(
 			needs = append(needs, r)
 		} else if owner := lg.remote.OwnerElsewhere(o); owner.Known() {
 			owners.Add(owner, o.ID)
+		} else if submitter := SubmitterOf(o); submitter != nil && lg.peers.HasDied(submitter.Ref()) {
+			owners.Add(submitter.Ref(), o.ID) // This node has taken the object over, and that owner has its record.
 		} else if depth == 1 || ownedHere(j, o) && len(m.GetValue()) == 0 && !IsHandleOfLocal(o) {
 			return nil
 		}
