@@ -2117,6 +2117,7 @@ func (x *KeyRecord) GetVersion() uint64 {
 }
 
 // Will is a lineage record: it says how to reconstruct an object if its owner node is lost. It has a value, a submission or a template.
+// A referral has none of them, and only `owners`.
 type Will struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The encoded Value of a small object.
@@ -2129,7 +2130,7 @@ type Will struct {
 	Needs []byte `protobuf:"bytes,4,opt,name=needs,proto3" json:"needs,omitempty"`
 	// For a submission: its job, 16 bytes.
 	JobId []byte `protobuf:"bytes,5,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
-	// The owners of the objects in `needs` that other nodes own.
+	// The owners of the objects in `needs` that other nodes own. For a referral: the lost owners whose records of the object still hold.
 	Owners        []*ObjectsAt `protobuf:"bytes,6,rep,name=owners,proto3" json:"owners,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

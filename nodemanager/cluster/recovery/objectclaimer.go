@@ -125,46 +125,6 @@ func untilDone(ctx context.Context, attempt func() error) error {
 	}
 }
 
-// load reads the lineage records and the records of the actors among them. An owner may have been lost before it had
-// written its own records.
-func (oc *objectClaimer) load(ctx context.Context, x *ownerSearch, wanted []id.Object) (err error) {
-	x.records, x.writers = make(ownertransfer.Loaded), make(map[id.Object]peerref.Ref)
-	full := ownertransfer.FullBudgetID(x.job.ID)
-	for _, owner := range x.lost {
-		records, err := oc.lineage.Load(ctx, ownertransfer.Key{Owner: owner.Node}, append(slices.Clip(wanted), full))
-		if err != nil {
-			return err
-		}
-		x.wasFull = x.wasFull || records[full] != nil
-		delete(records, full)
-		for oid, r := range records {
-			if r != nil {
-				x.records[oid], x.writers[oid] = r, owner
-			}
-		}
-	}
-	handles := slices.Clone(wanted)
-	for aid := range x.records.Actors() {
-		handles = append(handles, aid.Object(0))
-	}
-	x.actors, err = oc.readActors(ctx, handles)
-	return err
-}
-
-// readActors reads the records of the actors whose handles are among some objects. It fails if a shard has not applied
-// a death yet.
-func (oc *objectClaimer) readActors(
-	ctx context.Context, objects []id.Object,
-) (map[id.Object]*mobulav1.ActorRecord, error) {
-	records, err := kernel.ActorRecords(ctx, oc.Shared, objects)
-	for _, r := range records {
-		if r.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD && oc.peers.HasDied(peerref.OfRecord(r.GetNode())) {
-			return nil, errors.New("the record of an actor still names a dead node")
-		}
-	}
-	return records, err
-}
-
 // isLost reports whether an actor, whose record may be nil, has died with its node and its owner.
 func isLost(r *mobulav1.ActorRecord) bool {
 	return r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD &&
@@ -193,8 +153,9 @@ func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object
 				oc.lineage.Claim(x.job, x.latest(), o.ID)
 				if v != nil && v.Stored {
 					copies = append(copies, o)
-				} else if b, ok := o.Producer.(*remoteobjects.Borrowed); ok {
-					b.TakeOver()
+				}
+				if b, ok := o.Producer.(*remoteobjects.Borrowed); ok {
+					b.TakeOver(x.lost)
 				}
 			}
 		case kernel.OwnerLost(o):
@@ -331,7 +292,8 @@ func (oc *objectClaimer) claimRecord(x *ownerSearch, all ownertransfer.Loaded, o
 		case foreign:
 			x.holder.borrow(o, x.cause, owner)
 		default:
-			x.holder.borrow(o, x.cause, x.lost[:slices.Index(x.lost, writer)+1]...)
+			earlier := x.lost[:max(0, slices.Index(x.lost, writer))] // A referral may have led to the writer.
+			x.holder.borrow(o, x.cause, append(slices.Clip(earlier), writer)...)
 		}
 	}
 }

@@ -76,8 +76,8 @@ func (b *Borrowed) NoteFormerOwners(lost []peerref.Ref) { b.formerOwners = lost 
 // FormerOwners returns what NoteFormerOwners has recorded.
 func (b *Borrowed) FormerOwners() []peerref.Ref { return slices.Clone(b.formerOwners) }
 
-// TakeOver notes that the owner is gone, and that this node serves its own copy of a value that is no handle.
-func (b *Borrowed) TakeOver() { b.takenOver = true }
+// TakeOver notes that some owners are gone, and that this node serves its own copy of a value that is no handle.
+func (b *Borrowed) TakeOver(lost []peerref.Ref) { b.takenOver, b.formerOwners = true, lost }
 
 // isTakenOver reports whether TakeOver was called for an object.
 func isTakenOver(o *ownership.Object) bool {

@@ -262,6 +262,8 @@ func (lg *Lineage) recordOf(j *kernel.Job, o *ownership.Object, valueMax uint64,
 		r = lg.addRecord(j, o.ID, &mobulav1.Will{Value: lg.overflow.Encoded(o)}, nil, v.Refs, depth)
 	case t != nil && isRepeatable(t):
 		r = lg.addTaskRecord(o.ID, t.Template, lg.specOf(t), t.Refs, depth)
+	case v != nil && isTakenOver(o):
+		r = lg.addRecord(j, o.ID, referral(o), nil, nil, depth)
 	}
 	return r
 }
@@ -326,7 +328,7 @@ func (lg *Lineage) addRecord(
 			return nil
 		}
 	}
-	m.Owners = owners.Messages
+	m.Owners = append(m.Owners, owners.Messages...)
 	records := &lineageOf(j).records
 	before := records.Bytes()
 	r := records.Add(oid, m, needs, func(cost int) bool { return lg.hasRoom(j, cost) })

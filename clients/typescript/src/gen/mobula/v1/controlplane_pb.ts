@@ -859,6 +859,7 @@ export const KeyRecordSchema: GenMessage<KeyRecord> = /*@__PURE__*/
 
 /**
  * Will is a lineage record: it says how to reconstruct an object if its owner node is lost. It has a value, a submission or a template.
+ * A referral has none of them, and only `owners`.
  *
  * @generated from message mobula.v1.Will
  */
@@ -899,7 +900,7 @@ export type Will = Message<"mobula.v1.Will"> & {
   jobId: Uint8Array;
 
   /**
-   * The owners of the objects in `needs` that other nodes own.
+   * The owners of the objects in `needs` that other nodes own. For a referral: the lost owners whose records of the object still hold.
    *
    * @generated from field: repeated mobula.v1.ObjectsAt owners = 6;
    */
