@@ -80,6 +80,27 @@ func (fw *forwarding) tasks() []*lifecycle.Task {
 // TasksAt returns the tasks that are assigned to the peer of a link.
 func TasksAt(l *kernel.Link) []*lifecycle.Task { return forwardingOf(l).tasks() }
 
+// onHeard notes that something has arrived from the peer.
+func (fw *forwarding) onHeard(now int64) { fw.heardAt = now }
+
+// addToBacklog makes a task wait behind the others.
+func (fw *forwarding) addToBacklog(t *kernel.Task) { fw.backlog = append(fw.backlog, t) }
+
+// removeFromBacklog removes a task, if it is in the backlog.
+func (fw *forwarding) removeFromBacklog(t *kernel.Task) { fw.backlog = kernel.Without(fw.backlog, t) }
+
+// takeBacklog removes the tasks that pass a test from the backlog, and returns them in order.
+func (fw *forwarding) takeBacklog(test func(*kernel.Task) bool) (taken []*kernel.Task) {
+	fw.backlog = slices.DeleteFunc(fw.backlog, func(t *kernel.Task) bool {
+		passes := test(t)
+		if passes {
+			taken = append(taken, t)
+		}
+		return passes
+	})
+	return taken
+}
+
 // HasBacklog reports whether tasks wait for the credit of a link.
 func HasBacklog(l *kernel.Link) bool { return len(forwardingOf(l).backlog) > 0 }
 

@@ -49,7 +49,7 @@ func (sc *silenceChecker) finish(l *kernel.Link, answers bool) {
 		return
 	}
 	if answers {
-		fw.heardAt = sc.Loop.Now()
+		fw.onHeard(sc.Loop.Now())
 	} else {
 		fw.silence.failedAt = sc.Loop.Now()
 		sc.takeBack(l)
@@ -62,15 +62,10 @@ func (sc *silenceChecker) finish(l *kernel.Link, answers bool) {
 // put at the front of its queue.
 func (sc *silenceChecker) takeBack(l *kernel.Link) {
 	fw := forwardingOf(l)
-	var others []*kernel.Task
-	for _, t := range slices.Backward(fw.backlog) {
-		if !t.Template.Routing.Spread || t.Done() || t.Executor() != &l.Executor {
-			others = append(others, t)
-			continue
+	for _, t := range slices.Backward(fw.takeBacklog(func(t *kernel.Task) bool { return t.Template.Routing.Spread })) {
+		if !t.Done() && t.Executor() == &l.Executor {
+			fw.freeCapacity(t.Template)
+			sc.Lifecycle.Declined(&t.Task, sc.Loop.Now())
 		}
-		fw.freeCapacity(t.Template)
-		sc.Lifecycle.Declined(&t.Task, sc.Loop.Now())
 	}
-	slices.Reverse(others)
-	fw.backlog = others
 }

@@ -198,7 +198,7 @@ func (sb *Spillback) forwardNext(t *kernel.Template) {
 func (sb *Spillback) Forward(l *kernel.Link, t *kernel.Task) {
 	fw := forwardingOf(l)
 	if len(fw.backlog) > 0 || fw.silence.holdsBacklog || !peers.MaySubmit(l) {
-		fw.backlog = append(fw.backlog, t)
+		fw.addToBacklog(t)
 		return
 	}
 	m := &sb.scratchSubmit
@@ -253,10 +253,7 @@ func (sb *Spillback) OnCredit(s *kernel.Session, m *mobulav1.Credit) error {
 }
 
 func (sb *Spillback) sendBacklog(l *kernel.Link) {
-	fw := forwardingOf(l)
-	backlog := fw.backlog
-	fw.backlog = nil
-	for _, t := range backlog {
+	for _, t := range forwardingOf(l).takeBacklog(func(*kernel.Task) bool { return true }) {
 		if !t.Done() && t.Executor() == &l.Executor {
 			sb.Forward(l, t)
 		}
@@ -270,7 +267,7 @@ func (sb *Spillback) Abandon(l *kernel.Link, t *kernel.Task, run uint64, runs bo
 	fw.freeCapacity(t.Template)
 	e := fw.forwarded[run]
 	if e == nil {
-		fw.backlog = kernel.Without(fw.backlog, t)
+		fw.removeFromBacklog(t)
 		return
 	}
 	e.task = nil
@@ -290,7 +287,7 @@ func (sb *Spillback) Stop(l *kernel.Link, t *kernel.Task, force bool) {
 	}
 	if t.Run == 0 { // the task is in the backlog
 		fw := forwardingOf(l)
-		fw.backlog = kernel.Without(fw.backlog, t)
+		fw.removeFromBacklog(t)
 		fw.freeCapacity(t.Template)
 		sb.Lifecycle.Returned(&t.Task, 0, sb.Loop.Now())
 		sb.Lifecycle.Failed(&t.Task, &mobulav1.ErrorValue{Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED},

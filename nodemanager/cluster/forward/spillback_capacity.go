@@ -161,7 +161,7 @@ func (sb *Spillback) OnCapacityReport(s *kernel.Session, m *mobulav1.Vacancy) er
 		sb.ReportCapacity(s, t, true)
 		return nil
 	}
-	if fw.heardAt = sb.Loop.Now(); m.GetAskedNs() != 0 {
+	if fw.onHeard(sb.Loop.Now()); m.GetAskedNs() != 0 {
 		fw.roundTrip.Observe(sb.Loop.Now() - m.GetAskedNs())
 	}
 	for t, number := range fw.numbers {

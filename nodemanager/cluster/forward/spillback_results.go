@@ -24,7 +24,7 @@ func (sb *Spillback) OnResult(s *kernel.Session, m *mobulav1.Result) error {
 		}
 	}
 	e.noteStarted()
-	fw.heardAt = sb.Loop.Now()
+	fw.onHeard(sb.Loop.Now())
 	if e.stream && m.GetIndex() > 0 {
 		return sb.onItem(l, e, m)
 	}
