@@ -25,6 +25,9 @@ func TestTheStoredFormatIsFixed(t *testing.T) {
 		"0000002449c7d17012047370656322140400000000000000000000000000000000000000": {
 			Submit: []byte("spec"), Needs: oid[:],
 		},
+		"00000024efb71ad5321a0a02180212140400000000000000000000000000000000000000": {
+			Owners: []*mobulav1.ObjectsAt{{Node: &mobulav1.PeerAddress{Epoch: 2}, ObjectIds: oid[:]}},
+		},
 	} {
 		encoded := Encode(m)
 		if got := hex.EncodeToString(encoded); got != want {
