@@ -82,8 +82,7 @@ func mayBeDropped(x *work) bool {
 		return false
 	}
 	if len(x.runs) > 0 {
-		last := x.runs[len(x.runs)-1]
-		return last.finished != 0 && last.incarnation.ended != 0 && x.actor.kills > 0
+		return x.runs[len(x.runs)-1].incarnation.ended != 0 && x.actor.kills > 0
 	}
 	return x.parent.process.exited != 0 &&
 		count(x.actor.incarnations, func(in *incarnation) bool { return in.ended >= x.at }) > x.op.Retries

@@ -20,7 +20,8 @@ const ownersMax = 8
 // have this node's copies.
 func (hr *HoldRenewer) onDeath() {
 	for _, x := range hr.byObject {
-		if x.counted && x.phase == askingOwner && hr.peers.HasDied(x.owner) {
+		if x.phase == askingOwner && hr.peers.HasDied(x.owner) {
+			hr.count(x, true)
 			hr.settler.Prolong(x.from) // The link may have closed long ago, and the claims are still to be made.
 		}
 	}
@@ -109,6 +110,10 @@ func (hr *HoldRenewer) decided(o *ownership.Object, owner peerref.Ref) {
 	case owner.Known() && kernel.OwnerLost(o):
 		x.owner = owner
 		hr.count(x, true)
+		hr.enter(x, askingOwner, owner)
+	case owner.Known() && x.lasting && isUnrecordedCopy(o):
+		x.owner = owner
+		hr.count(x, false) // This node has its own copy, so nothing must wait for that hold.
 		hr.enter(x, askingOwner, owner)
 	case o.Value() != nil:
 		hr.finish(x)

@@ -21,7 +21,8 @@ import (
 // objectClaimer finds new owners for the objects that this node holds and whose owner is gone (ADR 15). Every holder
 // does the same:
 //
-//   - If it has the value, it claims the object, so that the other holders find it.
+//   - If it has the value, it claims the object, so that the other holders find it. If another node wins a large value,
+//     this node holds it there, so that it makes its claim again after the loss of that node.
 //   - If the object has the record of a small value, it restores the value.
 //   - If the object has the record of a task, or of an actor that is lost, it claims the task or the actor. The winner
 //     replays the record. If it lacks the record's job, it asks a node of that job to do so.
@@ -154,8 +155,8 @@ func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object
 				if v != nil && v.Stored {
 					copies = append(copies, o)
 				}
-				if b, ok := o.Producer.(*remoteobjects.Borrowed); ok {
-					b.TakeOver(x.lost)
+				if isUnrecordedCopy(o) {
+					unknown = append(unknown, o.ID)
 				}
 			}
 		case kernel.OwnerLost(o):
@@ -170,6 +171,15 @@ func (oc *objectClaimer) claim(x *ownerSearch, loaded bool) (unknown []id.Object
 		unknown = append(unknown, o.ID)
 	}
 	return unknown
+}
+
+// isUnrecordedCopy reports whether this node has a large value, or is computing a value for a lost owner. The record of
+// another new owner cannot replace either of them.
+func isUnrecordedCopy(o *ownership.Object) bool {
+	if v := o.Value(); v != nil {
+		return v.Stored
+	}
+	return !kernel.IsBorrowed(o)
 }
 
 // byRecordedJob returns the objects whose tasks or actors must run again, by the job of their records.
@@ -487,7 +497,11 @@ func (oc *objectClaimer) decide(x *ownerSearch, o *ownership.Object) {
 	if oc.isSelf(owner) {
 		owner = peerref.Ref{}
 	}
-	if b, ok := o.Producer.(*remoteobjects.Borrowed); ok && x.wasFull && !x.writers[o.ID].Known() && !owner.Known() {
+	switch b, borrowed := o.Producer.(*remoteobjects.Borrowed); {
+	case !borrowed || owner.Known():
+	case o.Value() != nil && !kernel.IsLossError(o.Value()) && x.actors != nil && x.actors[o.ID] == nil:
+		b.TakeOver(x.lost)
+	case x.wasFull && !x.writers[o.ID].Known():
 		x.holder.explainLoss(b, remoteobjects.UnrecordedError(o, b, x.latest().Node, x.cause))
 	}
 	x.holder.decided(o, owner)
