@@ -86,6 +86,8 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 		ad.durable.forget(a.ID)
 	}
 	switch {
+	case a.LivesRemotely() && a.Killed:
+		ad.kills.Record(a.ID, forward.KilledByProgram) // The handle was dropped while the kill was on its way.
 	case a.LivesRemotely():
 		// Otherwise the loss of the host would make the control plane wait for this node to restart the actor.
 		if a.Movable() && !ad.endsWithItsJob(a) {
