@@ -15,8 +15,8 @@ const assumedMemory = 8 << 30
 // unlimited is a lower bound of what version 1 of control groups reports for no limit.
 const unlimited = 1 << 60
 
-// Memory is an amount of memory and its use, in bytes. Used leaves out the file cache, because the kernel drops that
-// cache before it kills or throttles a process.
+// Memory is an amount of memory and its use, in bytes. Used leaves out the file cache and the kernel's own caches,
+// because the kernel drops them before it kills or throttles a process.
 type Memory struct{ Used, Total uint64 }
 
 // MemoryLimit returns how many bytes this process may use: the machine's memory, or the lowest limit of its control
@@ -108,7 +108,24 @@ func (m *Machine) groupMemory(group string) (Memory, bool) {
 		cache, _ := readField(m.root, path.Join(group, "memory.stat"), prefix+field)
 		used -= min(used, cache)
 	}
-	return Memory{Used: used, Total: limit}, ok
+	return Memory{Used: used - min(used, m.kernelCaches(group)), Total: limit}, ok
+}
+
+// kernelCaches returns the reclaimable kernel memory of a control group, which is mostly the cache of file names and
+// inodes. Version 1 reports only the sum of the group's kernel memory. The part of that sum that exceeds all
+// unreclaimable kernel memory of the machine is certain to be reclaimable.
+func (m *Machine) kernelCaches(group string) uint64 {
+	if caches, ok := readField(m.root, path.Join(group, "memory.stat"), "slab_reclaimable"); ok {
+		return caches
+	}
+	kernel, _ := readNumber(m.root, path.Join(group, "memory.kmem.usage_in_bytes"))
+	text, _ := fs.ReadFile(m.root, "proc/meminfo") // Without the file, nothing counts as reclaimable.
+	for _, name := range []string{"SUnreclaim:", "KernelStack:", "PageTables:"} {
+		fixed, _ := ProcBytes(text, name)
+		kernel -= min(kernel, fixed)
+	}
+	reclaimable, _ := ProcBytes(text, "SReclaimable:")
+	return min(kernel, reclaimable)
 }
 
 // ProcBytes finds the line "name 123 kB" in a file of /proc, and returns its value in bytes.

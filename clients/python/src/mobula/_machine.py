@@ -15,7 +15,7 @@ from mobula._platform import cpu_count
 
 
 class Memory(NamedTuple):
-    """A limit and its use in bytes. The use leaves out the file cache."""
+    """A limit and its use in bytes. The use leaves out the file cache and the kernel's own caches."""
 
     total: int
     used: int
@@ -58,7 +58,7 @@ class Machine:
                 if n
             ]
             if limits and min(limits) < lowest.total:
-                lowest = Memory(min(limits), _used(group))
+                lowest = Memory(min(limits), _used(group, host))
         return lowest
 
     def _groups(self) -> list[str]:
@@ -80,13 +80,18 @@ class Machine:
         return groups
 
 
-def _used(group: str) -> int:
-    """Returns the bytes that a control group uses, without the file cache."""
+def _used(group: str, host: dict[str, int]) -> int:
+    """Returns the bytes that a control group uses, without caches. ``host`` has the fields of /proc/meminfo."""
     current = _numbers(f"{group}/memory.current")
     stat = _fields(f"{group}/memory.stat")
     prefix = "" if current else "total_"
     used = sum(current or _numbers(f"{group}/memory.usage_in_bytes"))
-    return max(0, used - stat.get(f"{prefix}inactive_file", 0) - stat.get(f"{prefix}active_file", 0))
+    files = stat.get(f"{prefix}inactive_file", 0) + stat.get(f"{prefix}active_file", 0)
+    # Version 1 reports only the sum of the kernel's memory. What exceeds the machine's unreclaimable part is a cache.
+    fixed = sum(host.get(name, 0) for name in ("SUnreclaim:", "KernelStack:", "PageTables:")) * 1024
+    kernel = max(0, sum(_numbers(f"{group}/memory.kmem.usage_in_bytes")) - fixed)
+    caches = stat.get("slab_reclaimable", min(kernel, host.get("SReclaimable:", 0) * 1024))
+    return max(0, used - files - caches)
 
 
 def _text(file: str) -> str:
