@@ -38,6 +38,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/dashboardconfig"
 	"github.com/mobula-dev/mobula/internal/logdir"
 	"github.com/mobula-dev/mobula/internal/machine"
@@ -84,6 +85,8 @@ type Config struct {
 	// MemoryThreshold is the fraction of memory in use above which workers are killed. 0 means MOBULA_MEMORY_THRESHOLD,
 	// or 0.95 if that is not set. 1 turns the memory monitor off.
 	MemoryThreshold float64
+	// Isolation gives workers their shares of the CPUs, and reserves CPUs and memory for the node.
+	Isolation Isolation `json:",omitzero"`
 	// StoreBytes is the capacity of the object store. 0 means 30 % of the memory of the machine or container.
 	StoreBytes uint64
 	// SpillDir is where objects are spilled when the store is full. If it is empty, the node uses the first of DataDir,
@@ -183,6 +186,7 @@ type Agent struct {
 	nodeLog   *logdir.File
 	fileLog   *slog.Logger // writes to nodeLog only
 	node      *service.Node
+	groups    cgroup.Groups
 	metrics   io.Closer // nil when none are served
 	listener  net.Listener
 	running   sync.WaitGroup
@@ -249,6 +253,9 @@ func (a *Agent) open(ctx context.Context) error {
 		return err
 	}
 	if capacity.memory, err = a.memoryMonitor(); err != nil {
+		return err
+	}
+	if err := a.openGroups(&capacity); err != nil {
 		return err
 	}
 	state, err := a.openControl(ctx)
@@ -426,6 +433,7 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 	}
 	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
 	cfg.CollectHandles = true
+	cfg.Processes, cfg.Groups = processMeter(), a.groups
 	cfg.CheckMachine = newMachineCheck(a.cfg.Dir, spillDir).problems
 	cfg.OfferTools = func(tools kernel.Tools) { a.tools.Store(&tools) }
 	start := service.NewEmbedded
@@ -507,6 +515,11 @@ func (a *Agent) close() error {
 	}
 	if a.node != nil {
 		errs = append(errs, a.node.Close())
+	}
+	if a.groups != nil {
+		if err := a.groups.Close(); err != nil { // Another node may run in a group below this node's.
+			a.log.Warn("some control groups stay until the next node starts", "error", err)
+		}
 	}
 	a.running.Wait()
 	if a.cluster != nil {

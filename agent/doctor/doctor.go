@@ -34,6 +34,11 @@ type Facts struct {
 	// KillsWholeGroup is whether the kernel kills all processes of the control group when it kills one for lack of
 	// memory.
 	KillsWholeGroup bool
+	// MeasuresWorkers is whether the system reports the private memory of a process.
+	MeasuresWorkers bool
+	// MemoryLimits is how a node without resource isolation enforces memory limits. Isolation is how a node with it
+	// enforces them and divides the CPUs.
+	MemoryLimits, Isolation Enforcement
 	// Dir is the node's directory, and TempDir the temporary directory.
 	Dir, TempDir Directory
 	// Spill is where a node would spill. Its path is empty if no candidate is on a disk.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/gpu"
+	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/segment"
 )
@@ -43,6 +44,9 @@ func gatherSystem(ctx context.Context, cfg Config, f *Facts) {
 	f.MemoryLimit, _ = m.MemoryLimit()     // Without the real size, a node assumes this one too.
 	f.FullestMemory, _ = m.FullestMemory() // It is zero after an error.
 	f.KillsWholeGroup = m.KillsWholeGroup()
+	f.MeasuresWorkers = m.ReportsProcessMemory()
+	f.MemoryLimits.Way, f.MemoryLimits.Err = cgroup.Probe(cgroup.Config{})
+	f.Isolation.Way, f.Isolation.Err = cgroup.Probe(cgroup.Config{Isolate: true})
 
 	f.Dir = inspect(cfg.Dir)
 	f.Dir.Err = cmp.Or(agent.CheckDir(cfg.Dir), f.Dir.Err)

@@ -42,7 +42,7 @@ func Judge(f *Facts) []Finding {
 	return slices.Concat(
 		[]Finding{judgeKernel(f), judgeSharedMemory(f)},
 		judgeLimits(f.Limits, f.CPUs),
-		[]Finding{judgeResources(f), judgeDir(f.Dir), judgeTempDir(f.TempDir), judgeSpill(f.Spill)},
+		[]Finding{judgeResources(f), judgeIsolation(f), judgeDir(f.Dir), judgeTempDir(f.TempDir), judgeSpill(f.Spill)},
 		judgePorts(f.Ports),
 		[]Finding{judgeAddresses(f.Addresses), judgeClock(f.Clock), judgePython(f.Python), judgeGPUs(f.GPUs)},
 	)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/machine"
 )
 
@@ -13,19 +14,20 @@ import (
 func healthy() *Facts {
 	disk := Directory{Path: "/var/lib/mobula", Free: spillReserve + 1}
 	return &Facts{
-		OS:            "linux",
-		Kernel:        "5.13.0-1-generic",
-		CPUs:          8,
-		MemoryLimit:   10 << 30,
-		FullestMemory: machine.Memory{Used: 94, Total: 100},
-		Limits:        Limits{OpenFiles: 4096, Threads: 1024, AddressSpace: Unlimited, FileSize: 3 << 30},
-		Dir:           disk,
-		TempDir:       disk,
-		Spill:         disk,
-		Ports:         []Port{{Number: 6380, Use: "nodes", Flag: "--listen"}, {Number: 7000}},
-		Addresses:     []string{"192.0.2.1"},
-		Clock:         Clock{Synchronized: true},
-		Python:        Python{Command: "python3", Path: "/usr/bin/python3", Major: 3, Minor: 11, Package: "0.1.0"},
+		OS:              "linux",
+		MeasuresWorkers: true,
+		Kernel:          "5.13.0-1-generic",
+		CPUs:            8,
+		MemoryLimit:     10 << 30,
+		FullestMemory:   machine.Memory{Used: 94, Total: 100},
+		Limits:          Limits{OpenFiles: 4096, Threads: 1024, AddressSpace: Unlimited, FileSize: 3 << 30},
+		Dir:             disk,
+		TempDir:         disk,
+		Spill:           disk,
+		Ports:           []Port{{Number: 6380, Use: "nodes", Flag: "--listen"}, {Number: 7000}},
+		Addresses:       []string{"192.0.2.1"},
+		Clock:           Clock{Synchronized: true},
+		Python:          Python{Command: "python3", Path: "/usr/bin/python3", Major: 3, Minor: 11, Package: "0.1.0"},
 	}
 }
 
@@ -56,6 +58,7 @@ func TestEachFaultGivesOneFindingWithAFix(t *testing.T) {
 		{func(f *Facts) { f.Limits.AddressSpace = 16 << 30 }, "limits", Warning, "16.0 GiB"},
 		{func(f *Facts) { f.FullestMemory.Used = 96 }, "resources", Warning, "kills workers"},
 		{func(f *Facts) { f.FullestMemory = machine.Memory{} }, "resources", Warning, "/proc/meminfo"},
+		{func(f *Facts) { f.MeasuresWorkers = false }, "isolation", Unknown, "RssAnon"},
 		{func(f *Facts) { f.KillsWholeGroup = true }, "resources", Warning, "singleProcessOOMKill"},
 		{func(f *Facts) { f.Dir.Err = cause }, "directory", Error, "the cause"},
 		{func(f *Facts) { f.Dir.Free = controlReserve - 1 }, "directory", Error, "refuses writes"},
@@ -120,5 +123,20 @@ func TestUsualSetupsHaveNoProblem(t *testing.T) {
 			!slices.ContainsFunc(findings, func(f Finding) bool { return strings.Contains(f.Detail, says) }) {
 			t.Errorf("want no problem and %q, got %+v", says, findings)
 		}
+	}
+}
+
+func TestTheFindingAboutIsolationNamesBothWays(t *testing.T) {
+	t.Parallel()
+	f := healthy()
+	f.MemoryLimits, f.Isolation = Enforcement{
+		cgroup.Polling,
+		errors.New("the cause"),
+	}, Enforcement{
+		Way: cgroup.Version2,
+	}
+	want := "Memory limits use polling (the cause). Resource isolation uses control groups of version 2."
+	if got := judgeIsolation(f); got.Detail != want || got.Status != OK {
+		t.Errorf("the finding is %+v", got)
 	}
 }

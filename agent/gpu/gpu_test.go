@@ -194,7 +194,7 @@ func TestTheLoadIsThatOfTheNodesGPUs(t *testing.T) {
 		{Monitor{count: 1, visible: new("7")}, 0, 0},
 	} {
 		if got, known := c.monitor.Parse([]byte(output)); known != (c.busy > 0) || got.Busy != c.busy ||
-			got.MemoryBytes != c.mebibytes*(1<<20) {
+			got.MemoryBytes != c.mebibytes*(1<<20) || known && len(got.Devices) != c.monitor.count {
 			t.Errorf("%+v reads %+v, %t", c, got, known)
 		}
 	}

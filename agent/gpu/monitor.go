@@ -35,7 +35,7 @@ func (m *Monitor) Command() (path string, args []string) {
 	}
 }
 
-// Parse sums the load of the node's GPUs. It returns false if a figure is missing, as it is for a MIG instance.
+// Parse returns the load of the node's GPUs. It returns false if a figure is missing, as it is for a MIG instance.
 func (m *Monitor) Parse(output []byte) (activity.GPULoad, bool) {
 	var devices []Device
 	figures := make(map[string][]string)
@@ -47,20 +47,25 @@ func (m *Monitor) Parse(output []byte) (activity.GPULoad, bool) {
 	if m.visible != nil {
 		devices = Visible(devices, *m.visible)
 	}
-	var sums [3]float64
+	var load activity.GPULoad
 	for _, d := range devices[:min(len(devices), m.count)] {
 		if figures[d.UUID] == nil {
 			return activity.GPULoad{}, false
 		}
+		var n [3]uint64
 		for i, text := range figures[d.UUID] {
-			n, err := strconv.ParseUint(text, 10, 32)
-			if err != nil {
+			var err error
+			if n[i], err = strconv.ParseUint(text, 10, 32); err != nil {
 				return activity.GPULoad{}, false
 			}
-			sums[i] += float64(n)
 		}
+		device := activity.DeviceLoad{
+			UUID: d.UUID, Utilization: float64(n[0]) / 100, MemoryBytes: n[1] << 20, MemoryCapacityBytes: n[2] << 20,
+		}
+		load.Devices = append(load.Devices, device)
+		load.Busy += device.Utilization
+		load.MemoryBytes += float64(device.MemoryBytes)
+		load.MemoryCapacityBytes += float64(device.MemoryCapacityBytes)
 	}
-	return activity.GPULoad{
-		Busy: sums[0] / 100, MemoryBytes: sums[1] * (1 << 20), MemoryCapacityBytes: sums[2] * (1 << 20),
-	}, len(devices) > 0
+	return load, len(devices) > 0
 }

@@ -35,7 +35,7 @@ func (n nodeID) String() string {
 
 func taskColumns() []column[*mobulav1.TaskInfo] {
 	type row = *mobulav1.TaskInfo
-	return []column[row]{
+	return slices.Concat([]column[row]{
 		{"TASK", "task_id", func(t row) any { return hex.EncodeToString(t.GetTaskId()) }},
 		{"FUNCTION", "", func(t row) any { return taskTitle(t) }},
 		{"", "function", func(t row) any { return t.GetFunction() }},
@@ -51,6 +51,7 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 				return between(t.GetBegunUnixNs(), cmp.Or(t.GetEndedUnixNs(), time.Now().UnixNano()))
 			},
 		},
+	}, useColumns[row](), []column[row]{
 		{"PID", "pid", func(t row) any { return process(t.GetPid()) }},
 		{titleNode, "node_id", func(t row) any { return nodeIDOf(t.GetNodeId()) }},
 		{"", "missing_args", func(t row) any { return t.GetMissingArgs() }},
@@ -62,7 +63,7 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"", "ended", func(t row) any { return stamp(t.GetEndedUnixNs()) }},
 		{"", "parent_task_id", func(t row) any { return hex.EncodeToString(t.GetParentTaskId()) }},
 		{"ERROR", "error", func(t row) any { return t.GetError() }},
-	}
+	})
 }
 
 // taskTitle returns a task's function. It adds the name that the program or a library has given the task, such as the
@@ -96,7 +97,7 @@ func taskState(t *mobulav1.TaskInfo) state {
 
 func actorColumns() []column[*mobulav1.ActorInfo] {
 	type row = *mobulav1.ActorInfo
-	return []column[row]{
+	return slices.Concat([]column[row]{
 		{"ACTOR", "actor_id", func(a row) any { return hex.EncodeToString(a.GetRecord().GetActorId()) }},
 		{"CLASS", "class", func(a row) any { return a.GetRecord().GetClass() }},
 		{"NAME", "name", func(a row) any { return a.GetRecord().GetName() }},
@@ -106,6 +107,7 @@ func actorColumns() []column[*mobulav1.ActorInfo] {
 		{"WAITING", "waiting_calls", func(a row) any { return a.GetWaitingCalls() }},
 		{"RUNNING", "running_calls", func(a row) any { return a.GetRunningCalls() }},
 		{"AGE", "created", func(a row) any { return stamp(a.GetRecord().GetCreatedUnixNs()) }},
+	}, useColumns[row](), []column[row]{
 		{"PID", "pid", func(a row) any { return process(a.GetRecord().GetPid()) }},
 		{titleNode, "node_id", func(a row) any { return nodeIDOf(a.GetRecord().GetNode().GetNodeId()) }},
 		{"", "job_id", func(a row) any { return hex.EncodeToString(a.GetRecord().GetJobId()) }},
@@ -114,7 +116,7 @@ func actorColumns() []column[*mobulav1.ActorInfo] {
 		{"", "ended", func(a row) any { return stamp(a.GetRecord().GetEndedUnixNs()) }},
 		{"", "call_site", func(a row) any { return a.GetCallSite() }},
 		{"CAUSE", "cause", func(a row) any { return a.GetRecord().GetCause().GetMessage() }},
-	}
+	})
 }
 
 func objectColumns() []column[*mobulav1.ObjectInfo] {
@@ -264,6 +266,7 @@ func workerColumns() []column[*mobulav1.WorkerInfo] {
 		{"AGE", "started", func(w row) any { return stamp(w.GetStartedUnixNs()) }},
 		{"", "ended", func(w row) any { return stamp(w.GetEndedUnixNs()) }},
 		{"JOB", "job_id", func(w row) any { return hex.EncodeToString(w.GetJobId()) }},
+		{"RUNS", "running", func(w row) any { return workOf(w.GetRunning()) }},
 		{"", "exit_type", func(w row) any { return short(w.GetExitType()) }},
 		{"EXIT", "exit", func(w row) any { return w.GetExit() }},
 	}

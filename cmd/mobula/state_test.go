@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,9 +45,13 @@ func TestWhatANodeDoesIsShown(t *testing.T) {
 	for _, w := range jsonOf[struct{ Workers []struct{ PID int } }](t, "list", "workers", "--address", dir).Workers {
 		words = append(words, strconv.Itoa(w.PID), "WORKER")
 	}
+	// Whether a task has been measured depends on when the node took its samples.
+	measured := regexp.MustCompile(`[\d.]+ [KMG]iB +\d+\.\d\ds`)
+	measuredKeys := regexp.MustCompile(`(\S+\.(?:cpu_seconds|peak_memory_bytes)) \S+\n(?:\S+\.(?:cpu_s|peak_m).*\n)?`)
 	for _, noun := range []string{"tasks", "actors", "objects", "nodes", "jobs", "workers"} {
-		golden(t, "list-"+noun, must(t, "list", noun, "--address", dir), words...)
-		golden(t, "list-"+noun+"-keys", keys(t, must(t, "list", noun, "--address", dir, "--json")))
+		golden(t, "list-"+noun, measured.ReplaceAllString(must(t, "list", noun, "--address", dir), "-  -"), words...)
+		shape := keys(t, must(t, "list", noun, "--address", dir, "--json"))
+		golden(t, "list-"+noun+"-keys", measuredKeys.ReplaceAllString(shape, "$1 <nil> or float64\n"))
 	}
 	golden(t, "status", must(t, "status", "--address", dir), words...)
 

@@ -151,6 +151,7 @@ func (s *summary) print(w io.Writer) error {
 		s.job.Total.Function = "total"
 		out.keep(writeTable(w, progressColumns(), append(functions, s.job.GetTotal())))
 	}
+	printOveruse(out, s.job.GetFunctions())
 	printFailures(out, "Failures", s.job)
 	printWaiting(out, s.waiting)
 	return out.err
@@ -228,6 +229,9 @@ func progressColumns() []column[*mobulav1.FunctionProgress] {
 		{"MAX", "max_seconds", func(f row) any { return runTimeOf(f.GetMaxNs()) }},
 		{"", "run_seconds", func(f row) any { return runTimeOf(f.GetRunNs()) }},
 		{"", "per_second", func(f row) any { return f.GetPerSecond() }},
+		{"", "peak_memory_bytes", func(f row) any { return f.GetPeakMemoryBytes() }},
+		{"", "memory_overuse", func(f row) any { return overuseObject(f.GetMemoryOveruse()) }},
+		{"", "cpu_overuse", func(f row) any { return overuseObject(f.GetCpuOveruse()) }},
 		{"", "failed_by_kind", func(f row) any {
 			kinds := object{}
 			for _, kind := range slices.Sorted(maps.Keys(f.GetFailedByKind())) {

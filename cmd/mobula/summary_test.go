@@ -13,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/stub"
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
@@ -116,5 +117,20 @@ func TestSummaryShowsProgressFailuresAndWaitingWork(t *testing.T) {
 	}
 	if r := execute(t, "summary", "xyz"); r.code != exitUsage || !strings.Contains(r.stderr, "not the id of a job") {
 		t.Errorf("a malformed id: exit status %d, %q", r.code, r.stderr)
+	}
+}
+
+func TestSummaryNamesWorkThatUsesFarMoreThanItRequests(t *testing.T) {
+	t.Parallel()
+	var text strings.Builder
+	printOveruse(&textWriter{w: &text}, []*mobulav1.FunctionProgress{
+		{Function: "modest"},
+		{Function: "leak", MemoryOveruse: &mobulav1.Overuse{Used: 4 << 30}},
+		{Function: "spin", CpuOveruse: &mobulav1.Overuse{Used: 7.899, Requested: 1}},
+	})
+	want := "\nFar more than requested:\nleak used 4.0 GiB of memory, and requests none.\n" +
+		"spin used 7.9 CPUs, and requests 1.\n"
+	if text.String() != want {
+		t.Errorf("the summary says %q", text.String())
 	}
 }

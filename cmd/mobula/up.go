@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/mobula-dev/mobula/agent"
+	"github.com/mobula-dev/mobula/cmd/mobula/isolationflags"
 	"github.com/mobula-dev/mobula/cmd/mobula/termination"
 	"github.com/mobula-dev/mobula/services/dashboard"
 	"github.com/mobula-dev/mobula/services/metrics"
@@ -41,6 +42,7 @@ token. With --servers, several servers run this command at the same time, and fo
 
 // upOptions are the flags that up and join share.
 type upOptions struct {
+	isolation isolationflags.Flags
 	dir       string
 	listen    string
 	advertise string
@@ -120,6 +122,7 @@ func (o *upOptions) flags(cmd *cobra.Command) {
 	o.cluster.flags(cmd)
 	o.secrets.flags(cmd)
 	o.dashboard.nodeFlags(cmd)
+	o.isolation.Add(cmd)
 	termination.AddDrainFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.dir, "dir", "",
@@ -215,6 +218,9 @@ func (o *upOptions) config(cmd *cobra.Command) (agent.Config, error) {
 	}
 	var err error
 	if cfg.Logger, err = o.logger(os.Stderr); err != nil {
+		return cfg, err
+	}
+	if cfg.Isolation, err = o.isolation.Isolation(cmd); err != nil {
 		return cfg, err
 	}
 	if err := o.cluster.apply(cmd, &cfg); err != nil {

@@ -111,6 +111,10 @@ func printUsage(cmd *cobra.Command, r *mobulav1.GetUsageResponse, asJSON bool) e
 			out.keep(writeTable(out.w, seriesColumns(),
 				slices.DeleteFunc(seriesOf(u), func(s series) bool { return len(s.values) == 0 })))
 		}
+		if len(u.GetGpuDevices()) > 0 {
+			out.printf("\n")
+			out.keep(writeTable(out.w, gpuColumns(), u.GetGpuDevices()))
+		}
 		if len(u.GetWorkers()) > 0 {
 			out.printf("\n")
 			out.keep(writeTable(out.w, workerUsageColumns(), u.GetWorkers()))
@@ -140,6 +144,7 @@ func usageObject(u *mobulav1.NodeUsage) object {
 		{"node_id", nodeIDOf(u.GetNodeId())}, {"capacity", capacity}, {"samples", samples}, {
 			"workers", rowsOf(workerUsageColumns(), u.GetWorkers()),
 		},
+		{"gpus", rowsOf(gpuColumns(), u.GetGpuDevices())},
 	}
 }
 

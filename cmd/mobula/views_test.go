@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -181,6 +182,15 @@ func TestTheLoadOfGPUsIsReadFromNvidiaSMI(t *testing.T) {
 		nodes := jsonOf[struct{ Nodes []struct{ Samples []sample } }](t, "usage", "--address", dir).Nodes
 		return slices.Contains(nodes[0].Samples, sample{0.75, 1 << 30})
 	})
+	if out := must(
+		t,
+		"usage",
+		"--address",
+		dir,
+	); !regexp.MustCompile(`\n *0 +75% +1.0 GiB +140.4 GiB +-\n`).
+		MatchString(out) {
+		t.Errorf("the GPU is missing from\n%s", out)
+	}
 }
 
 // panickingDriver is the value of envDriver that selects driveAndPanic.

@@ -181,11 +181,15 @@ func (o *Options) Set(on Target, text string) *OptionError {
 		}
 	}
 	o.given = append(o.given, name)
-	if o.Has("time_limit") && !o.Isolated && slices.Contains(o.given, "isolation") &&
-		(name == "isolation" || name == "time_limit") {
-		return &OptionError{
-			BadOptionValue, "option time_limit is given with isolation=shared",
-			"a task with a time limit needs its own process", "remove one",
+	for _, limit := range [][2]string{
+		{"time_limit", "a task with a time limit"}, {"memory_limit", "work with a memory limit"},
+	} {
+		if o.Has(limit[0]) && !o.Isolated && slices.Contains(o.given, "isolation") &&
+			(name == "isolation" || name == limit[0]) {
+			return &OptionError{
+				BadOptionValue, "option " + limit[0] + " is given with isolation=shared",
+				limit[1] + " needs its own process", "remove one",
+			}
 		}
 	}
 	return nil

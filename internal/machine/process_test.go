@@ -12,7 +12,10 @@ func TestAProcessIsDescribed(t *testing.T) {
 		"proc/7/status":  "VmRSS: 9 kB\nRssAnon: 4 kB\n",
 		"proc/7/cmdline": "python\x00train.py\x00--name\x00it's late\x00",
 	})
-	if got, ok := m.ProcessUse(7); !ok || got != (ProcessUse{CPU: 2 * time.Second, Memory: 4096}) {
+	if got, ok := m.ProcessUse(
+		7,
+	); !ok ||
+		got != (ProcessUse{CPU: 2 * time.Second, ChildrenCPU: 19980 * time.Millisecond, Memory: 4096}) {
 		t.Errorf("the use is %+v, %v", got, ok)
 	}
 	if got, want := m.CommandLine(7), `python train.py --name 'it'\''s late'`; got != want {

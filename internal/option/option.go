@@ -151,6 +151,10 @@ func (k *Option) format(v int64) string {
 		return "0"
 	case k.Unit == Quantity:
 		return fmt.Sprint(float64(v) / UnitsPerOne)
+	case k.Unit == Bytes && v%(1<<40) == 0:
+		return fmt.Sprint(v>>40, " TiB")
+	case k.Unit == Bytes && v%(1<<20) == 0:
+		return fmt.Sprint(v>>20, " MiB")
 	case k.Unit == Bytes:
 		return fmt.Sprint(v, " bytes")
 	case v > day && v%day == 0:

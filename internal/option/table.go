@@ -16,6 +16,11 @@ const (
 
 	priorityMin = -9 // limits.md: priorityMin
 	priorityMax = 9  // limits.md: priorityMax
+
+	// memoryLimitMin is about what an idle worker needs. It also catches a limit that was meant in megabytes.
+	memoryLimitMin = 32 << 20 // limits.md: memoryLimitMin
+	// memoryLimitMax keeps sums of sizes far from overflowing.
+	memoryLimitMax = 1 << 50
 )
 
 // table has every option that an annotation can have, and the numeric options of the clients. The upper limits of
@@ -57,8 +62,23 @@ var table = []*Option{
 		Max:        math.MaxInt64,
 		Field:      "memory",
 		At:         func(o *mobulav1.Options) any { return &o.Memory },
-		Doc:        "the bytes of memory to reserve. The amount is not enforced",
+		Doc:        "the bytes of memory to reserve. Only `memory_limit` is enforced",
 		Default:    "not reserved",
+	},
+	{
+		Name:       "memory_limit",
+		Go:         "MemoryLimit",
+		Python:     "memory_limit",
+		TypeScript: "memoryLimit",
+		On:         OnTask | OnActor,
+		Unit:       Bytes,
+		Min:        memoryLimitMin,
+		Max:        memoryLimitMax,
+		Field:      "memory_limit",
+		At:         func(o *mobulav1.Options) any { return &o.MemoryLimit },
+		Flag:       func(w *mobulav1.Welcome) *bool { return &w.MemoryLimits },
+		Doc:        "the bytes of memory above which the work [is killed](../clusters/greedy-work.md#limit-the-memory)",
+		Default:    "no limit",
 	},
 	{
 		Name:       "resources",

@@ -13,11 +13,15 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
 // GuardPool is the setting that names the pool of a guard.
 const GuardPool = "pool"
+
+// GuardGroups is the setting that says which control groups a guard removes before it exits.
+const GuardGroups = "groups"
 
 // Child is the started process's side of a takeover.
 type Child struct {
@@ -49,6 +53,7 @@ var takeOnce = sync.OnceValues(func() (*Child, error) {
 	if c.Kind == KindGuard {
 		_ = c.Ready() // This fails if the node has already exited, and the guard must then still clean up.
 		guard.Serve(c.conn, c.Settings[GuardPool])
+		_ = cgroup.CleanUp(c.Settings[GuardGroups]) // The node, or else the next node, tries again.
 		exit(0)
 	}
 	return c, nil

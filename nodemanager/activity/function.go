@@ -23,6 +23,9 @@ type Function struct {
 	// saves the lookup if consecutive arguments have the same producer
 	lastInput *edge
 	runTimes  histogram
+
+	peakBytes                 uint64
+	memoryOveruse, cpuOveruse overuse
 }
 
 // edge counts the arguments that a function has received from one producer.

@@ -74,6 +74,9 @@ func (f *Function) row(live Live, now int64) *mobulav1.FunctionProgress {
 		PerSecond:            f.rate.perSecond(f.firstSubmitted, now),
 		FirstSubmittedUnixNs: f.firstSubmitted,
 		LastEndedUnixNs:      f.lastEnded,
+		PeakMemoryBytes:      f.peakBytes,
+		MemoryOveruse:        f.memoryOveruse.row(),
+		CpuOveruse:           f.cpuOveruse.row(),
 	}
 	for kind, count := range f.failedByKind {
 		addCount(&row.FailedByKind, strings.TrimPrefix(kind.String(), "ERROR_KIND_"), count)
@@ -156,6 +159,9 @@ func addProgress(to, from *mobulav1.FunctionProgress) {
 	to.Retries += from.GetRetries()
 	to.RunNs += from.GetRunNs()
 	to.PerSecond += from.GetPerSecond()
+	to.PeakMemoryBytes = max(to.PeakMemoryBytes, from.GetPeakMemoryBytes())
+	to.MemoryOveruse = worseOveruse(to.MemoryOveruse, from.GetMemoryOveruse())
+	to.CpuOveruse = worseOveruse(to.CpuOveruse, from.GetCpuOveruse())
 	to.MaxNs, to.LastEndedUnixNs = max(to.MaxNs, from.GetMaxNs()), max(to.LastEndedUnixNs, from.GetLastEndedUnixNs())
 	to.FirstSubmittedUnixNs = earliest(to.FirstSubmittedUnixNs, from.GetFirstSubmittedUnixNs())
 	for kind, count := range from.GetFailedByKind() {

@@ -23,6 +23,15 @@ type GPULoad struct {
 	Busy float64
 	// MemoryBytes is the memory in use, and MemoryCapacityBytes all memory.
 	MemoryBytes, MemoryCapacityBytes float64
+	// Devices has the load of each GPU, in the node's order.
+	Devices []DeviceLoad
+}
+
+// DeviceLoad is the load of one GPU. The fields are those of mobulav1.GPUUsage.
+type DeviceLoad struct {
+	UUID                             string
+	Utilization                      float64
+	MemoryBytes, MemoryCapacityBytes uint64
 }
 
 // Series keeps the samples of a node.

@@ -105,6 +105,7 @@ func (a Actor) Killed() *mobulav1.ErrorValue {
 func (a Actor) ProcessDied(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	e := a.errorOf(mobulav1.ErrorReason_ERROR_REASON_ACTOR_PROCESS_DIED, "died: ", cause.GetMessage()) // Frozen.
 	e.Cause, e.Pid = cause, cause.GetPid()
+	e.MemoryLimitBytes, e.PeakMemoryBytes = cause.GetMemoryLimitBytes(), cause.GetPeakMemoryBytes()
 	return e
 }
 

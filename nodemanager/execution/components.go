@@ -17,6 +17,7 @@ type Components struct {
 	Activity          *ActivityRecorder
 	Tracing           *TaskTracer
 	Usage             *UsageSampler
+	Use               *UseMeter
 	Templates         *TemplateTable
 	timeLimits        *timeLimiter
 	Tasks             *TaskTable
@@ -54,6 +55,7 @@ func New(
 		Shared: k.Shared, activity: c.Activity, events: k.Events, workers: w.Table,
 		series: activity.NewSeries(),
 	}
+	c.Use = &UseMeter{Shared: k.Shared, running: k.Running, activity: c.Activity, workers: w.Table}
 	c.Templates = &TemplateTable{
 		Shared: k.Shared, overflow: o.Overflow, artifacts: k.Artifacts, objects: o.Table,
 		workers: w.Table, envs: w.Envs, jobs: k.Jobs,
@@ -91,7 +93,7 @@ func New(
 		Shared: k.Shared, overflow: o.Overflow, running: k.Running, activity: c.Activity,
 		tracing: c.Tracing, storage: o.Storage, objects: o.Table, workers: w.Table, oom: w.OOM,
 		envs: w.Envs, tasks: c.Tasks, streams: c.Streams, actors: c.Actors, timeLimits: c.timeLimits,
-		onWait: onWait,
+		limiter: w.Limiter, use: c.Use, onWait: onWait,
 	}
 	c.Reconnector = &Reconnector{
 		Shared: k.Shared, actors: c.Actors, tasks: c.Tasks, objects: o.Table, resolver: c.Resolver,

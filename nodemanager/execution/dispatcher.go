@@ -34,6 +34,8 @@ type Dispatcher struct {
 	objects  *objects.Table
 	workers  *workers.Table
 	oom      *oom.Monitor
+	limiter  *workers.Limiter
+	use      *UseMeter
 	envs     *workers.EnvBuilder
 	tasks    *TaskTable
 	streams  *StreamRouter
@@ -158,6 +160,8 @@ func (dp *Dispatcher) sendExecute(t *kernel.Task, w *kernel.Worker, lane uint32,
 		dp.claimIncarnation(t)
 	}
 	dp.oom.Watch()
+	dp.limiter.Watch(w)
+	dp.use.Watch()
 	// After the lease, the guard has not killed a worker that is new.
 	if s == nil || w.Exiting() || dp.Lease.IsOverAt(dp.Loop.Now()) {
 		t.MarkUnsent() // The process is exiting. Its exit decides what happens to the task.

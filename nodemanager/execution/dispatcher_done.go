@@ -37,6 +37,7 @@ func (dp *Dispatcher) OnDone(s *kernel.Session, m *mobulav1.Done, results []kern
 	w.Process.Served()
 	dp.activity.onReturned(t, w, m.GetRunNs(),
 		m.GetFailed() || len(m.Results) > 1 && slices.ContainsFunc(m.Results, isError))
+	dp.use.onReturned(t, w, m.GetRunNs())
 	dp.tracing.onDone(t, m)
 	dp.takeBack(t)
 	if m.GetExitWorker() {

@@ -75,7 +75,8 @@ type FinishedTask struct {
 	ArgsReady  int64 // 0 if its arguments never became ready
 	Started    int64 // 0 if it did not run to completion
 	Finished   int64
-	Err        []byte // the encoded error, if the task failed
+	Err        []byte        // the encoded error, if the task failed
+	Use        *activity.Use // nil unless its last attempt was measured; it no longer changes
 }
 
 // State returns the task's state as the state API reports it.
@@ -126,6 +127,7 @@ func (th *TaskHistory) add(t *kernel.Task, last *lifecycle.Executor, ran int64) 
 		Submitted: t.Submitted,
 		ArgsReady: t.Ready,
 		Finished:  th.loop.Now(),
+		Use:       t.MeasuredUse(),
 	}
 	switch {
 	case last == nil:

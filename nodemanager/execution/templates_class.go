@@ -57,6 +57,9 @@ func (tp *TemplateTable) classify(t *kernel.Template, j *kernel.Job) *mobulav1.E
 	if o.GetTimeLimitNs() > 0 { // The limit is enforced by killing the worker, which must have no other task.
 		spec.Kind, spec.NoPipeline = scheduler.Isolated, true
 	}
+	if o.GetMemoryLimit() > 0 {
+		spec.Kind, spec.MemoryLimit = scheduler.Isolated, uint64(o.GetMemoryLimit())
+	}
 	if actor && o.NumCpus == nil {
 		running := request
 		running.CPUs = 0

@@ -71,6 +71,9 @@ func (tp *TemplateTable) validate(t *kernel.Template, j *kernel.Job) string {
 			return fmt.Sprintf("the name of a resource has %d bytes; it needs 1 to %d", len(name), tp.Limits.Name)
 		}
 	}
+	if reason := unenforceableLimit(o, tp.Config.Processes != nil); reason != "" {
+		return reason
+	}
 	if reason := runtimeenv.InvalidVariables(o.GetEnv()); reason != "" {
 		return reason
 	}
@@ -85,6 +88,22 @@ func (tp *TemplateTable) validate(t *kernel.Template, j *kernel.Job) string {
 		return fmt.Sprintf("the options %s do not apply to %s", strings.Join(wrong, ", "), kindName(t.Kind))
 	}
 	return ""
+}
+
+// unenforceableLimit says why the option memory_limit cannot be honoured. It returns "" if it can, or is not set.
+func unenforceableLimit(o *mobulav1.Options, measures bool) string {
+	switch limit := o.GetMemoryLimit(); {
+	case limit == 0:
+		return ""
+	case o.GetIsolation() == mobulav1.Isolation_ISOLATION_SHARED:
+		return "work with a memory_limit needs its own process, so its isolation cannot be shared"
+	case limit < o.GetMemory():
+		return "memory_limit must not be below memory, which is the amount that is reserved"
+	case !measures:
+		return "this node cannot enforce a memory_limit, because its system does not report the memory of a process"
+	default:
+		return ""
+	}
 }
 
 // kindName names the kind of a template in a message.

@@ -87,6 +87,10 @@ func decisions() map[protoreflect.Name]decision {
 			by{f: "TestRetriesBackOff", m: "TestRetriesBackOff"},
 		},
 
+		"memory_limit": {func(o *mobulav1.Options) { o.MemoryLimit = 1 << 30 }, by{
+			f: "TestATaskIsKilledOnlyAboveItsMemoryLimitAndIsNotRetried",
+			a: "TestTheKernelStopsAnActorAtItsLimitAndTheActorRestarts",
+		}},
 		"time_limit_ns": {func(o *mobulav1.Options) { o.TimeLimitNs = 1 }, by{f: "timeLimiter"}},
 		"retry_delay_ns": {
 			func(o *mobulav1.Options) { o.RetryDelayNs = &one }, by{
@@ -137,7 +141,7 @@ func decisions() map[protoreflect.Name]decision {
 func TestEveryOptionIsHonouredOrRefused(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := nodetest.Open(t)
+		w := nodetest.Open(t, new(nodetest.FakeProcesses).Use)
 		all := decisions()
 		fields := new(mobulav1.Options).ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {

@@ -119,6 +119,7 @@ func (us *UsageSampler) Report(r *mobulav1.GetUsageRequest) *mobulav1.NodeUsage 
 		StoreCapacityBytes:     float64(us.Config.StoreBytes),
 		CpusOffered:            new(float64(us.Sched.Ledger().Total(resource.CPU)) / kernel.Unit),
 		GpuMemoryCapacityBytes: us.gpus.MemoryCapacityBytes,
+		GpuDevices:             us.describeGPUs(),
 	}
 	us.series.Fill(u, r.GetByMinute(), r.GetAfterUnixNs())
 	us.Loop.Unlock()

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"time"
 
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/activity"
+	"github.com/mobula-dev/mobula/nodemanager/resource"
 	"github.com/mobula-dev/mobula/nodemanager/workers"
 )
 
@@ -43,4 +45,29 @@ func (us *UsageSampler) WatchGPUs(pool workers.Pool) {
 		case <-time.After(pause):
 		}
 	}
+}
+
+// describeGPUs returns the latest load of each GPU, and the work to which it is assigned.
+func (us *UsageSampler) describeGPUs() []*mobulav1.GPUUsage {
+	const holdersMax = 100
+	rows := make([]*mobulav1.GPUUsage, len(us.Sched.Ledger().FreeDevices(resource.GPU)))
+	if len(rows) == 0 {
+		return nil
+	}
+	for i := range rows {
+		rows[i] = &mobulav1.GPUUsage{Index: uint32(i)}
+		if i < len(us.gpus.Devices) {
+			d, row := us.gpus.Devices[i], rows[i]
+			row.Uuid, row.Utilization = d.UUID, d.Utilization
+			row.MemoryBytes, row.MemoryCapacityBytes = d.MemoryBytes, d.MemoryCapacityBytes
+		}
+	}
+	for _, wid := range us.workers.SortedIDs() {
+		w := us.workers.Get(wid)
+		devices, _ := w.Sched.Devices()
+		for _, i := range devices.Indexes(resource.GPU) {
+			rows[i].Holders = w.AppendRunning(rows[i].Holders, holdersMax)
+		}
+	}
+	return rows
 }

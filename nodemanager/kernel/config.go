@@ -9,8 +9,10 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/logdir"
+	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/telemetry"
 	"github.com/mobula-dev/mobula/nodemanager/activity"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
@@ -95,6 +97,10 @@ type Config struct {
 	ControlPlane mobulav1.ControlPlaneServiceClient
 	// Memory says when workers are killed because memory is short.
 	Memory oom.Config
+	// Processes measures the workers. If it is nil, tasks and actors are not measured, and memory limits are refused.
+	Processes ProcessMeter
+	// Groups gives workers their control groups. It may be nil. The caller closes it after the node.
+	Groups cgroup.Groups
 	// OwnProcess says that this process starts no children but workers: see workerpool.Config.
 	OwnProcess bool
 	// OfferTools is called once while the node is created, with the only way in which such a process may start other
@@ -122,6 +128,13 @@ type GPUMonitor interface {
 	Command() (path string, args []string)
 	// Parse reads the program's output. It returns false if that does not have the load of all of the node's GPUs.
 	Parse(output []byte) (activity.GPULoad, bool)
+}
+
+// ProcessMeter measures processes. It is called from any goroutine, without the node's lock.
+type ProcessMeter interface {
+	// Measure returns what each of these leaders of a process group uses together with its subprocesses. It leaves out
+	// those that have exited.
+	Measure(leaders []int) map[int]machine.ProcessUse
 }
 
 // Tools starts child processes that are not workers.

@@ -29,6 +29,8 @@ type Extras struct {
 	collected       []*ownership.Object // the items that a stream holds for its result; see execution.CollectsItems
 	// For the constructor of an actor: the task that its parent handle named, or nil.
 	Submitter *Task
+	// What the task, and the actor that it creates, have used.
+	Use TaskUse
 
 	// Recovery is shared by a task and its reconstructions. It is nil until a result is remote or lost.
 	Recovery *reconstruction.Task

@@ -27,6 +27,9 @@ type Worker struct {
 	Process       Process                // nil until the process has started
 	Reach         WorkerReach
 	Urgent        UrgentFrames
+	Limits        WorkerLimits
+	Limiting      Part     // of package workers
+	Metering      Part     // of package execution
 	GPUs          []uint32 // the value of Execute.gpus for its tasks and its constructor
 	Isolated      bool     // it runs one task or one actor at a time
 	ReportsStarts bool     // it honours Execute.report_start

@@ -56,6 +56,7 @@ func (t *Task) crashError(cause *mobulav1.ErrorValue, alone bool) *mobulav1.Erro
 			cause.GetMessage(), t.Spec.Name)
 	}
 	switch {
+	case e.GetMemoryLimitBytes() > 0: // No option makes it run again.
 	case t.Spec.Retries == 0:
 		e.Hint = "it runs at most once because its max_retries is 0"
 	case oom:

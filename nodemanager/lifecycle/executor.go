@@ -179,7 +179,8 @@ func (l *Machine) ExecutorGone(x *Executor, cause *mobulav1.ErrorValue, ordered 
 	for _, s := range gone.Started {
 		l.recoverStarted(taskOf(s), x, cause, crash{
 			Alone: len(gone.Started) == 1, Isolated: x.isolated, Blameless: x.forced != nil || ordered,
-			OOM: cause.GetKind() == mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY,
+			OOM:       cause.GetKind() == mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY,
+			OverLimit: cause.GetMemoryLimitBytes() > 0,
 		})
 	}
 	if len(x.actors) > 1 {

@@ -11,6 +11,8 @@ type crash struct {
 	Blameless bool
 	// OOM means that the process was killed for lack of memory, to which everything on the machine contributes.
 	OOM bool
+	// OverLimit means that the task has exceeded its own memory limit, as a retry would.
+	OverLimit bool
 }
 
 // attempts is the part of a task's history that determines whether it may be retried.
@@ -52,7 +54,7 @@ type verdict struct {
 // that crashes that process too is blamed.
 func (y attempts) blame(c crash, p OOMRetryPolicy) (verdict, attempts) {
 	switch {
-	case y.Once:
+	case y.Once, c.OverLimit:
 		return verdict{}, y
 	case c.OOM:
 		if p.Retries >= 0 && y.OOMKills >= p.Retries {

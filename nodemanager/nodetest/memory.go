@@ -2,9 +2,11 @@ package nodetest
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/oom"
 )
@@ -53,4 +55,42 @@ func OpenWithFakeMemory(t *testing.T, retries int) (*World, *FakeMemory) {
 	return Open(t, func(c *kernel.Config) {
 		c.Memory = oom.Config{Interval: time.Millisecond, RetryDelay: time.Millisecond, Retries: retries, Source: m}
 	}), m
+}
+
+// FakeProcesses is a kernel.ProcessMeter that gives every process the figures that the test sets.
+type FakeProcesses struct {
+	// Readings counts the calls of Measure.
+	Readings atomic.Int64
+
+	mu    sync.Mutex // guards the fields below
+	bytes uint64
+	cpus  float64
+	cpu   time.Duration // until since
+	since time.Time
+}
+
+// Use makes a node use the meter.
+func (p *FakeProcesses) Use(c *kernel.Config) { c.Processes = p }
+
+// Set sets the memory of each process, and how many CPUs it keeps busy from now on.
+func (p *FakeProcesses) Set(bytes uint64, cpus float64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cpu, p.since, p.bytes, p.cpus = p.cpuTime(), time.Now(), bytes, cpus
+}
+
+func (p *FakeProcesses) cpuTime() time.Duration {
+	return p.cpu + time.Duration(p.cpus*float64(time.Since(p.since)))
+}
+
+// Measure implements kernel.ProcessMeter.
+func (p *FakeProcesses) Measure(leaders []int) map[int]machine.ProcessUse {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.Readings.Add(1)
+	uses := make(map[int]machine.ProcessUse)
+	for _, pid := range leaders {
+		uses[pid] = machine.ProcessUse{CPU: p.cpuTime(), Memory: p.bytes}
+	}
+	return uses
 }

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 
@@ -162,5 +163,23 @@ func (st *Storage) returnNodeSegment(s *kernel.Session, number uint32) {
 	if err := st.Store.GiveBack(objectstore.Session(s.ID), number); err != nil {
 		st.Log.Error("a segment that the node created could not be freed",
 			"segment", number, "session", s.String(), "error", err)
+	}
+}
+
+// LimitedGrantRequest returns the handling of a GrantRequest from a worker whose control group has a memory limit, or
+// nil for any other session. The result must be called without the lock, because it first raises the group's limit by
+// what the worker may write to the store.
+func (st *Storage) LimitedGrantRequest(s *kernel.Session, payload []byte) func() error {
+	var m mobulav1.GrantRequest
+	if s.Worker == nil || s.Worker.Limits.Memory == 0 || s.Worker.Limits.Group == nil ||
+		m.UnmarshalVT(payload) != nil || m.GetWithdraw() {
+		return nil
+	}
+	group, writable := s.Worker.Limits.Group, st.Store.WritableAfter(objectstore.Session(s.ID), m.GetBytes())
+	payload = bytes.Clone(payload)
+	return func() (err error) {
+		group.AllowShared(writable)
+		st.Loop.Locked(func() { err = st.OnFrame(s, mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, payload) })
+		return err
 	}
 }

@@ -130,6 +130,22 @@ func (s *Store) Objects() iter.Seq[ObjectInfo] {
 	}
 }
 
+// WritableAfter returns the most memory that the segments of a session can have once its waiting requests, and one more
+// for an object of that size, have been granted.
+func (s *Store) WritableAfter(sid Session, bytes uint64) uint64 {
+	length := func(bytes uint64) uint64 {
+		return max(segment.RoundUp(min(bytes, s.cfg.CapacityBytes)), s.cfg.SegmentBytes)
+	}
+	sum := length(bytes)
+	if c := s.sessions[sid]; c != nil {
+		sum += c.segmentBytes
+		for _, wt := range c.waiters {
+			sum += length(wt.Bytes)
+		}
+	}
+	return min(sum, s.cfg.CapacityBytes)
+}
+
 // Sessions returns the memory use of each session, in order of session number.
 func (s *Store) Sessions() []SessionUse {
 	uses := make([]SessionUse, 0, len(s.sessions))

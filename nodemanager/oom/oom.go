@@ -1,14 +1,13 @@
 // Package oom is the node's memory monitor. When the machine or the container is about to run out of memory, the
-// monitor kills a worker of its choice, before the kernel's OOM killer picks a process.
+// monitor kills the workers that package victim chooses, before the kernel's OOM killer picks a process.
 //
 // The tasks of a killed worker are retried after a delay. These retries have their own budget and do not count against
 // max_retries, because other tasks may have used the memory. Package lifecycle applies that budget.
 //
 // Invariants:
-//   - The monitor reads the memory use only while a worker has a task or an actor. At most one check is scheduled or
-//     running.
-//   - It kills a worker only if no cached copy can be evicted, and only after the previous victim has exited.
-//   - The reason for a kill names only workers of the victim's job.
+//   - The monitor reads the memory use only while the node has workers. At most one check is scheduled or running.
+//   - It kills a worker only if no cached copy can be evicted, and only after the previous victims have exited.
+//   - The reason for a kill does not say what other jobs run.
 //
 // Locking: the node's lock guards the monitor's state. Checks run on a timer's goroutine, and call the Source without
 // that lock.
@@ -17,10 +16,12 @@ package oom
 import (
 	"cmp"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/victim"
 )
 
 // Config says when workers are killed, and how their tasks are retried. The zero value is usable.
@@ -75,18 +76,22 @@ type Loop interface {
 
 // Host is the node whose memory is monitored. Its methods are called under the node's lock.
 type Host interface {
-	// Busy reports whether any worker has a task or an actor.
-	Busy() bool
-	// BusyWorkers returns the ready workers that have a task or an actor, in a deterministic order. It leaves their
-	// Bytes zero.
-	BusyWorkers() []Worker
+	// HasWorkers reports whether the node has a ready worker. An idle worker counts, because a thread that a task has
+	// left can still take memory.
+	HasWorkers() bool
+	// Workers returns the ready workers, in a deterministic order. It leaves their Bytes and Spared zero.
+	Workers() []*victim.Worker
+	// StoreBytes returns the memory of the object store.
+	StoreBytes() uint64
+	// Now returns the time on the node's clock.
+	Now() int64
 	// HasWorker reports whether a worker exists, which it does until the node has handled its exit.
 	HasWorker(id.Worker) bool
 	// EvictCache evicts cached copies of remote objects, and reports whether there were any.
 	EvictCache() bool
-	// Kill kills a worker, whose tasks then report the reason. It returns false if the worker has exited or is already
-	// being killed.
-	Kill(worker id.Worker, reason string) bool
+	// Kill kills a worker, whose tasks then report the reason. It returns false if the worker has exited, is already
+	// being killed, or is no longer idle although it was described so.
+	Kill(worker *victim.Worker, reason string) bool
 }
 
 // Monitor checks the memory use of a node, and kills a worker when it is too high.
@@ -95,9 +100,10 @@ type Monitor struct {
 	host Host
 	log  *slog.Logger
 
-	loop       Loop // its lock guards the fields below
-	watching   bool // a check is scheduled or running
-	lastVictim id.Worker
+	loop     Loop        // its lock guards the fields below
+	watching bool        // a check is scheduled or running
+	killed   []id.Worker // the victims of the latest check that had any
+	history  victim.History
 }
 
 // New returns a monitor that is idle until Watch is called.
@@ -105,8 +111,8 @@ func New(cfg Config, loop Loop, host Host, log *slog.Logger) *Monitor {
 	return &Monitor{cfg: cfg.WithDefaults(), host: host, log: log, loop: loop}
 }
 
-// Watch starts periodic checks, which continue until no worker is busy. The node calls it under its lock whenever it
-// dispatches a task.
+// Watch starts periodic checks, which continue until the node has no workers. The node calls it under its lock whenever
+// it dispatches a task.
 func (m *Monitor) Watch() {
 	if m.watching || m.cfg.Threshold >= 1 || m.loop.Closing() {
 		return
@@ -127,7 +133,7 @@ func (m *Monitor) check() {
 		return
 	}
 	used, total, err := m.cfg.Source.Use()
-	var workers []Worker
+	var workers []*victim.Worker
 	if err == nil && total > 0 && float64(used) > m.cfg.Threshold*float64(total) {
 		workers = m.measureWorkers()
 	}
@@ -138,43 +144,49 @@ func (m *Monitor) check() {
 			return // the next task calls Watch again
 		}
 		if len(workers) > 0 && !m.host.EvictCache() {
-			m.killVictim(workers, used, total)
+			m.kill(victim.Shortage{Used: used, Total: total, Threshold: m.cfg.Threshold, Store: m.host.StoreBytes()},
+				workers)
 		}
-		if m.host.Busy() {
+		if m.host.HasWorkers() {
 			m.Watch()
 		}
 	})
 }
 
-// measureWorkers returns the busy workers with their memory use. It takes the node's lock.
-func (m *Monitor) measureWorkers() []Worker {
+// measureWorkers returns the workers with their memory use. It takes the node's lock.
+func (m *Monitor) measureWorkers() []*victim.Worker {
 	m.loop.Lock()
-	workers := m.host.BusyWorkers()
+	workers := m.host.Workers()
 	m.loop.Unlock()
 	pids := make([]int, len(workers))
 	for i, w := range workers {
 		pids[i] = w.PID
 	}
 	bytes := m.cfg.Source.Groups(pids)
-	for i := range workers {
-		workers[i].Bytes = bytes[workers[i].PID]
+	for _, w := range workers {
+		w.Bytes = bytes[w.PID]
 	}
 	return workers
 }
 
-// killVictim kills the worker that the policy chooses, unless the previous victim has not exited yet.
-func (m *Monitor) killVictim(workers []Worker, used, total uint64) {
-	if m.host.HasWorker(m.lastVictim) {
+// kill kills the idle workers and the chosen victim, unless an earlier victim has not exited yet.
+func (m *Monitor) kill(s victim.Shortage, workers []*victim.Worker) {
+	if slices.ContainsFunc(m.killed, m.host.HasWorker) {
 		return
 	}
-	i := chooseVictim(workers)
-	if i < 0 {
-		return
+	m.killed = m.killed[:0]
+	m.history.Recall(workers, m.host.Now())
+	chosen := victim.Choose(s, workers)
+	for _, w := range workers {
+		if w.Idle && m.host.Kill(w, "it was idle, and the node ran short of memory") {
+			m.killed = append(m.killed, w.ID)
+			m.log.Info("killed an idle worker because the node is low on memory", "pid", w.PID, "bytes", w.Bytes)
+		}
 	}
-	v := workers[i]
-	if m.host.Kill(v.ID, killReason(v, workers, used, total, m.cfg.Threshold)) {
-		m.lastVictim = v.ID
-		m.log.Warn("killed a worker because the node is low on memory", "worker", v.ID, "pid", v.PID, "bytes", v.Bytes,
-			"used", used, "total", total)
+	if chosen != nil && m.host.Kill(chosen, victim.Reason(s, chosen, workers)) {
+		m.killed = append(m.killed, chosen.ID)
+		m.history.Killed(chosen, workers, m.host.Now())
+		m.log.Warn("killed a worker because the node is low on memory", "worker", chosen.ID, "pid", chosen.PID,
+			"ran", chosen.Running, "bytes", chosen.Bytes, "used", s.Used, "total", s.Total)
 	}
 }

@@ -72,11 +72,15 @@ func TestUseReportsTheFullerOfMachineAndCgroup(t *testing.T) {
 func TestTheMemoryOfAProcessGroupIsThatOfItsProcesses(t *testing.T) {
 	t.Parallel()
 	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
+	const times = " 0 0 0 0 0 0 0 0 0 0"
 	m := newProcSource(fstest.MapFS{
-		"proc/10/stat": file("10 (a) b) S 1 10 10 0"), "proc/10/status": file("RssAnon:\t 5 kB\nRssShmem:\t 99 kB\n"),
-		"proc/11/stat": file("11 (c) S 10 10 10 0"), "proc/11/status": file("RssAnon:\t 7 kB\n"),
-		"proc/12/stat": file("12 (d) S 1 12 12 0"), "proc/12/status": file("RssAnon:\t 9 kB\n"),
-		"proc/13/stat": file("nonsense"), "proc/meminfo": file(""),
+		"proc/10/stat":   file("10 (a) b) S 1 10 10 0" + times),
+		"proc/10/status": file("RssAnon:\t 5 kB\nRssShmem:\t 99 kB\n"),
+		"proc/11/stat":   file("11 (c) S 10 10 10 0" + times),
+		"proc/11/status": file("RssAnon:\t 7 kB\n"),
+		"proc/12/stat":   file("12 (d) S 1 12 12 0" + times),
+		"proc/12/status": file("RssAnon:\t 9 kB\n"),
+		"proc/13/stat":   file("nonsense"), "proc/meminfo": file(""),
 	})
 	if got := m.Groups([]int{10, 99}); got[10] != 12<<10 || got[99] != 0 || len(got) != 2 {
 		t.Errorf("groups use %v", got)
@@ -84,7 +88,7 @@ func TestTheMemoryOfAProcessGroupIsThatOfItsProcesses(t *testing.T) {
 	if _, total, err := systemSource().Use(); err != nil || total == 0 {
 		t.Errorf("this machine has %d bytes, error %v", total, err)
 	}
-	if own, ok := groupOf(os.DirFS("/"), "self"); !ok || systemSource().Groups([]int{own})[own] == 0 {
+	if own := os.Getpid(); systemSource().Groups([]int{own})[own] == 0 {
 		t.Error("this process has no memory")
 	}
 }

@@ -44,6 +44,9 @@ type Spec struct {
 	// Imports identifies the slow imports for which a new worker waits. Classes share workers only if it is equal. If
 	// it is not empty, the class leaves the last start that MaxStarting allows to other classes.
 	Imports string
+	// MemoryLimit is the limit of the worker's memory in bytes, or 0. A worker with a limit is started for one task or
+	// actor and stopped after it, so that the memory that earlier work has left does not count. Kind must be Isolated.
+	MemoryLimit uint64
 	// Actor means that the task creates an actor.
 	Actor bool
 	// Priority orders the classes of one job. A higher priority is served first.
@@ -261,8 +264,9 @@ func (s *Scheduler) Class(j *Job, spec Spec) *Class {
 
 func (s *Scheduler) newClass(j *Job, spec Spec) *Class {
 	c := &Class{spec: spec, job: j, claims: &s.claims, depth: 1, noPipeline: spec.Actor || spec.NoPipeline}
+	c.noPipeline = c.noPipeline || spec.MemoryLimit > 0
 	c.lanes.place, c.notFull.place, c.bundles.sparing = ofClass, notFull, spec.SparesBundles
-	c.group = j.group(spec.Kind, spec.Env, spec.Imports, spec.Actor, spec.Shape.HasDevices())
+	c.group = j.group(spec.Kind, spec.Env, spec.Imports, spec.MemoryLimit, spec.Actor, spec.Shape.HasDevices())
 	c.group.classes = append(c.group.classes, c)
 	c.ledgers = []*resource.Ledger{s.ledger}
 	if spec.Pool != nil {

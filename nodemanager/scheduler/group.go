@@ -8,8 +8,9 @@ type group struct {
 	kind     Kind
 	env      string
 	imports  string
-	actors   bool // shared groups only: the worker hosts actors, not tasks
-	devices  bool // isolated groups only: each worker is bound to devices
+	limit    uint64 // see Spec.MemoryLimit
+	actors   bool   // shared groups only: the worker hosts actors, not tasks
+	devices  bool   // isolated groups only: each worker is bound to devices
 	classes  []*Class
 	shared   *Worker   // shared groups only: the ready worker, or nil
 	idle     []*Worker // isolated groups only: ready workers without a lane, most recently used last
@@ -27,14 +28,15 @@ func (g *group) links() *links[group] { return &g.unused }
 
 // group finds or creates a group. The search is linear because a job has few groups. Isolated actors need no separate
 // group, because their workers are stopped when they die.
-func (j *Job) group(kind Kind, env, imports string, actors, devices bool) *group {
+func (j *Job) group(kind Kind, env, imports string, limit uint64, actors, devices bool) *group {
 	actors, devices = actors && kind == Shared, devices && kind == Isolated
 	for _, g := range j.groups {
-		if g.kind == kind && g.env == env && g.imports == imports && g.actors == actors && g.devices == devices {
+		if g.kind == kind && g.env == env && g.imports == imports && g.limit == limit && g.actors == actors &&
+			g.devices == devices {
 			return g
 		}
 	}
-	g := &group{job: j, kind: kind, env: env, imports: imports, actors: actors, devices: devices}
+	g := &group{job: j, kind: kind, env: env, imports: imports, limit: limit, actors: actors, devices: devices}
 	j.groups = append(j.groups, g)
 	return g
 }
@@ -189,7 +191,7 @@ func (s *Scheduler) Prestart(j *Job, kind Kind, env string, n int, now int64) {
 	if j.gone {
 		return
 	}
-	g := j.group(kind, env, "", false, false)
+	g := j.group(kind, env, "", 0, false, false)
 	if kind == Shared {
 		n = 1
 		if g.shared != nil {

@@ -71,3 +71,33 @@ func TestPipelinesStayShortWhileOtherTasksKeepComing(t *testing.T) {
 		t.Errorf("the longest pipeline has %d tasks long after the other class has waited", n)
 	}
 }
+
+func TestAWorkerWithAMemoryLimitRunsOneTask(t *testing.T) {
+	t.Parallel()
+	m := newSim(t, Config{}, cpus(2))
+	plain := m.class(m.s.NewJob(nil), 1, Isolated, cpus(1))
+	spec := plain.Spec()
+	spec.MemoryLimit = 1 << 30
+	limited := m.s.Class(plain.Job(), spec)
+	for range 20 {
+		m.submit(plain, time.Millisecond)
+		m.submit(limited, time.Millisecond)
+	}
+	used := make(map[*Worker]*Task)
+	m.onDone = func(*simTask) {
+		for _, c := range []*Class{plain, limited} {
+			for _, l := range c.lanes.lanes {
+				w, before := l.worker, used[l.worker]
+				used[w] = l.tasks.first
+				if w.MemoryLimit() != c.spec.MemoryLimit || c == limited && before != nil && before != used[w] {
+					t.Fatalf("a task with the limit %d runs in the wrong worker", c.spec.MemoryLimit)
+				}
+			}
+		}
+	}
+	m.run(0)
+	m.balanced()
+	if len(used) < 10 {
+		t.Errorf("only %d workers were seen with a task", len(used))
+	}
+}

@@ -65,6 +65,9 @@ func (w *Worker) Env() string { return w.group.env }
 // Imports returns the worker's Spec.Imports.
 func (w *Worker) Imports() string { return w.group.imports }
 
+// MemoryLimit returns the worker's Spec.MemoryLimit.
+func (w *Worker) MemoryLimit() uint64 { return w.group.limit }
+
 // State returns the name of the worker's state.
 func (w *Worker) State() string { return w.state.String() }
 
@@ -248,7 +251,7 @@ func (s *Scheduler) onIdle(w *Worker, hadActor bool, now int64) {
 	}
 	switch w.state {
 	case workerReady:
-		if hadActor {
+		if hadActor || w.served && w.group.limit > 0 {
 			s.stop(w)
 			return
 		}

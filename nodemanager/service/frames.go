@@ -5,6 +5,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/execution"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 )
 
@@ -67,8 +68,13 @@ func (rt *router) Frame(s *kernel.Session, f *kernel.Inbound) error {
 		return kernel.HandleFrame(s, payload, rt.Execution.Actors.OnKillActor)
 	case mobulav1.FrameKind_FRAME_KIND_QUERY:
 		return kernel.HandleFrame(s, payload, rt.Query)
-	case mobulav1.FrameKind_FRAME_KIND_SEGMENT, mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST,
-		mobulav1.FrameKind_FRAME_KIND_UNPIN, mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE:
+	case mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST:
+		if step := rt.Objects.Storage.LimitedGrantRequest(s, payload); step != nil {
+			return execution.UnlockedStep(step)
+		}
+		return rt.Objects.Storage.OnFrame(s, kind, payload)
+	case mobulav1.FrameKind_FRAME_KIND_SEGMENT, mobulav1.FrameKind_FRAME_KIND_UNPIN,
+		mobulav1.FrameKind_FRAME_KIND_SEGMENT_GONE:
 		return rt.Objects.Storage.OnFrame(s, kind, payload)
 	case mobulav1.FrameKind_FRAME_KIND_BLOCKED, mobulav1.FrameKind_FRAME_KIND_UNBLOCKED,
 		mobulav1.FrameKind_FRAME_KIND_REVOKED:

@@ -158,7 +158,9 @@ func (rt *router) workerEnded(wid id.Worker, exit workerpool.ExitReason) {
 		rt.Workers.Table.StartFailed(w.Job, &workers.StartExitError{Reason: exit})
 	}
 	rt.Execution.Activity.OnWorkerExited(w)
-	rt.Lifecycle.ExecutorGone(&w.Executor, rt.Workers.Table.CrashError(w, exit), w.Killed != "", rt.Loop.Now())
+	cause := rt.Workers.Table.CrashError(w, exit)
+	rt.Execution.Use.OnWorkerExited(w, cause)
+	rt.Lifecycle.ExecutorGone(&w.Executor, cause, w.Killed != "", rt.Loop.Now())
 	rt.Loop.ApplyLifecycleEffects()
 	for _, handle := range slices.Sorted(maps.Keys(w.AbandonedRefs)) {
 		rt.Execution.Dispatcher.ReleaseAbandoned(w, handle)

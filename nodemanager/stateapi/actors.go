@@ -104,7 +104,7 @@ func mergeActor(row, other *mobulav1.ActorInfo) {
 	row.WaitingCalls += other.GetWaitingCalls()
 	// The actor runs on that peer.
 	if r := other.GetRecord(); len(r.GetWorkerId()) > 0 && r.GetIncarnation() >= row.GetRecord().GetIncarnation() {
-		row.RunningCalls = other.GetRunningCalls()
+		row.RunningCalls, row.Use = other.GetRunningCalls(), other.GetUse()
 		row.Record.Node, row.Record.WorkerId, row.Record.Pid = r.GetNode(), r.GetWorkerId(), r.GetPid()
 		// The report that the actor is alive may have reached the control plane before the actor's creation did.
 		if row.Record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_PENDING {

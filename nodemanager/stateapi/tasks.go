@@ -181,6 +181,7 @@ func (s *Server) completeForwardedTasks(
 		for _, t := range resp.GetTasks() {
 			if row := byID[string(t.GetTaskId())]; bytes.Equal(t.GetNodeId(), row.GetNodeId()) {
 				row.WorkerId, row.Pid, row.BegunUnixNs = t.GetWorkerId(), t.GetPid(), t.GetBegunUnixNs()
+				row.Use = t.GetUse()
 				switch finished := row.GetEndedUnixNs() > 0; {
 				case finished && t.GetEndedUnixNs() > 0:
 					row.EndedUnixNs = t.GetEndedUnixNs()

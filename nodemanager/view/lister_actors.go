@@ -103,6 +103,7 @@ func (ls *Lister) actorRow(a *kernel.Actor) *mobulav1.ActorInfo {
 		Record: record, WaitingCalls: uint64(a.Waiting()), RunningCalls: uint64(len(a.InFlight())),
 		CallSite: a.Creation.From.CallSite(a.Creation.First.CallSite), Labels: a.Template.Options.GetLabels(),
 		Resources: resourcesOf(a.Template), RuntimeEnv: redact.URLs(a.Template.Options.GetRuntimeEnv()),
+		Use: a.MeasuredUse().Row(),
 	}
 	if calls := a.InFlight(); len(calls) > 0 && kernel.TaskBehind(calls[0]).Worker() != nil {
 		waiting := uint64(len(calls) - len(kernel.CallsWithRoom(&a.Actor)))

@@ -65,6 +65,8 @@ func (ls *Lister) workerRow(e workers.Exit) *mobulav1.WorkerInfo {
 		return row
 	}
 	row.Tasks, row.Actors = uint32(w.Tasks()), uint32(len(w.Actors()))
+	const runningMax = 5
+	row.Running = w.AppendRunning(nil, runningMax)
 	return row
 }
 

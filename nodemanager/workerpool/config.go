@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/interpreter"
 	"github.com/mobula-dev/mobula/internal/logdir"
@@ -55,6 +56,9 @@ type Config struct {
 	// It must be false if other code starts processes, as in a program's unit test. In that case only a worker's
 	// process group is killed when the worker exits, and only the worker itself is killed when this process is killed.
 	OwnProcess bool
+	// Groups are the control groups of the workers, which the guard removes after it has killed the workers. It may be
+	// nil.
+	Groups cgroup.Groups
 	// InheritEnv lists the environment variables that workers inherit, as names or as prefixes that end in "*". Nil
 	// means DefaultInheritEnv(). Workers never inherit the variables in withheldEnv.
 	InheritEnv []string
@@ -113,6 +117,8 @@ type Spec struct {
 	Scratch *workdir.Scratch
 	// Python chooses the interpreter that replaces Path. It may be nil.
 	Python *interpreter.Choice
+	// Group is the worker's control group, or nil. The worker is in it from before its Ready event until it has exited.
+	Group cgroup.Group
 	// LogName is the prefix of the log files, NAME-WORKER-PID.out and .err. If it is empty, no files are written.
 	LogName string
 	// Socket and Settings are passed in the worker's role; see takeover.Role.

@@ -64,6 +64,8 @@ const (
 	CauseMemory    Cause = "the node ran short of memory"
 	CauseShutdown  Cause = "the node is shutting down"
 	CauseZygote    Cause = "the process that had forked it exited"
+	// CauseMemoryLimit is also the cause if the kernel has enforced the limit.
+	CauseMemoryLimit Cause = "it exceeded its memory limit"
 )
 
 // ExitReason describes how and why a worker exited. It does not change after it has been reported.

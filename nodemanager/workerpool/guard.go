@@ -29,6 +29,7 @@ const (
 // the workers get a lease earlier, the guard is started then.
 type guardLink struct {
 	pool     string
+	layout   string   // see cgroup.Groups.Layout
 	exe      *os.File // this process's executable; nil if there is no /proc
 	path     string   // the executable's path, if exe is nil
 	null     *os.File
@@ -64,6 +65,9 @@ func newGuardLink(p *Pool) (*guardLink, error) {
 		closed:   make(chan struct{}),
 		done:     make(chan struct{}),
 		groups:   make(map[int]bool),
+	}
+	if p.cfg.Groups != nil {
+		g.layout = p.cfg.Groups.Layout()
 	}
 	var err error
 	if platform.Linux {
@@ -227,7 +231,9 @@ func (g *guardLink) runOnce() error {
 
 // start forks the guard and sends it all groups and the lease.
 func (g *guardLink) start() (int, *takeover.Starter, error) {
-	role := takeover.Role{Kind: takeover.KindGuard, Settings: map[string]string{takeover.GuardPool: g.pool}}
+	role := takeover.Role{Kind: takeover.KindGuard, Settings: map[string]string{
+		takeover.GuardPool: g.pool, takeover.GuardGroups: g.layout,
+	}}
 	starter, err := takeover.New(role, 3)
 	if err != nil {
 		return 0, nil, err

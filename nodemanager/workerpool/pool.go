@@ -102,6 +102,9 @@ func (p *Pool) initOwnProcess(ctx context.Context) error {
 		p.cfg.Logger.Info("a subprocess that leaves its worker's process group may outlive the worker", "error", err)
 	}
 	p.guard = g
+	if p.cfg.Groups != nil && p.cfg.Groups.Isolates() { // The node has groups before it has a worker.
+		g.ensureStarted()
+	}
 	p.orphans = &orphans{pool: p.name, children: p.children, alive: p.alive, kick: make(chan struct{}, 1)}
 	p.running.Go(g.run)
 	p.running.Go(func() { p.orphans.run(ctx) })
@@ -127,6 +130,7 @@ func (p *Pool) Start(ctx context.Context, spec Spec) (*Process, error) {
 		release()
 		return nil, err
 	}
+	pr.group = spec.Group
 	go p.watch(pr, release)
 	return pr, nil
 }
@@ -211,6 +215,10 @@ func (p *Pool) watch(pr *Process, release func()) {
 		backoff = p.cfg.Backoff
 		if p.guard != nil {
 			p.guard.ensureStarted()
+		}
+		if pr.group != nil {
+			// Not earlier, because Node.js would derive a limit of its heap from the group, and crash at that limit.
+			pr.group.Enter(pr.pid)
 		}
 		p.events <- Event{Process: pr}
 	})

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/takeover"
@@ -32,8 +33,9 @@ const (
 type Process struct {
 	job     id.Job
 	worker  id.Worker
-	pid     int     // also the id of its process group
-	forked  *forked // set when a zygote is its parent
+	pid     int          // also the id of its process group
+	forked  *forked      // set when a zygote is its parent
+	group   cgroup.Group // nil if it has no control group
 	starter *takeover.Starter
 	started time.Time
 	outputs [2]*os.File // read ends of its standard output and error
@@ -284,6 +286,10 @@ func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exit
 	ended := time.Now()
 	e.cause = pr.markExited() // A cause that is set later is not the reason for the exit.
 	pr.killGroup()            // Kill its subprocesses while the group's id cannot be reused.
+	killed := p.removeGroup(pr)
+	if killed == cgroup.OverLimit && e.cause == "" {
+		e.cause = CauseMemoryLimit
+	}
 	if p.orphans != nil {
 		p.orphans.requestSweep() // Orphans may hold open the pipes that are drained next.
 	}
@@ -299,12 +305,26 @@ func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exit
 			"worker", pr.worker, "error", err)
 		r.Code = -1
 	} else {
-		e.oomCounted = p.oom.claim
+		e.oomCounted = func() bool { return p.oom.claim() || killed == cgroup.MemoryShort }
 		r = classify(status, e)
 	}
 	r.LastLines, r.Started, r.Ended = pr.tail.lines(), pr.started, ended
 	pr.tail.reset()
 	return r
+}
+
+// removeGroup removes the control group of an exited process, and reports whether the kernel has killed one of its
+// processes.
+func (p *Pool) removeGroup(pr *Process) cgroup.Kill {
+	if pr.group == nil {
+		return cgroup.NotKilled
+	}
+	killed := pr.group.Remove()
+	// In version 2, the node's group counts these kills too. They must not explain the exit of another worker.
+	for claiming := killed == cgroup.OverLimit; claiming; {
+		claiming = p.oom.claim()
+	}
+	return killed
 }
 
 // disconnect shuts down the connection of an exited process. After a successful takeover, the receiver of the Ready

@@ -12,10 +12,11 @@ import (
 
 // Components are the components of this package.
 type Components struct {
-	Table  *Table
-	Envs   *EnvBuilder
-	Output *Output
-	OOM    *oom.Monitor
+	Table   *Table
+	Envs    *EnvBuilder
+	Output  *Output
+	OOM     *oom.Monitor
+	Limiter *Limiter
 }
 
 // New creates the components.
@@ -29,6 +30,7 @@ func New(k *kernel.Components) *Components {
 	c.Output = &Output{Shared: k.Shared, workers: c.Table}
 	host := &oomHost{Shared: k.Shared, running: k.Running, workers: c.Table}
 	c.OOM = oom.New(k.Config.Memory, k.Loop.Lend(), host, k.Log)
+	c.Limiter = &Limiter{Shared: k.Shared, workers: c.Table}
 	c.Table.envs = c.Envs
 	return c
 }

@@ -2,7 +2,7 @@
 //
 // [Table] knows how to start a worker of each language, and turns the exit of a process into an error. [EnvBuilder]
 // sets up runtime environments. [Output] forwards what workers print to their drivers. The memory monitor of package
-// oom kills a worker through this package.
+// oom kills a worker through this package. [Limiter] enforces the memory limits and the CPU shares of workers.
 //
 // # Invariants
 //

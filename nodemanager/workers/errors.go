@@ -54,6 +54,9 @@ func (wt *Table) StartError(t *kernel.Task) *mobulav1.ErrorValue {
 
 // CrashError returns the error for the tasks and actors of a worker that has exited.
 func (wt *Table) CrashError(w *kernel.Worker, exit workerpool.ExitReason) *mobulav1.ErrorValue {
+	if overLimit(w, exit) {
+		return limitError(w, exit)
+	}
 	if e := wt.oomError(w, exit); e != nil {
 		return e
 	}

@@ -38,6 +38,8 @@ func (e Exit) State() mobulav1.WorkerState {
 // ExitType classifies the exit for listings.
 func (e Exit) ExitType() mobulav1.ExitType {
 	switch k := e.Reason.Kind; {
+	case overLimit(e.Worker, e.Reason):
+		return mobulav1.ExitType_EXIT_TYPE_USER_ERROR
 	case e.Worker.OOMKilled || k == workerpool.OOMSuspected || e.Reason.Cause == workerpool.CauseMemory:
 		return mobulav1.ExitType_EXIT_TYPE_NODE_OUT_OF_MEMORY
 	case e.Worker.Forced() || k == workerpool.Killed:

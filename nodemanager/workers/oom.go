@@ -7,7 +7,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/oom"
+	"github.com/mobula-dev/mobula/nodemanager/victim"
 	"github.com/mobula-dev/mobula/nodemanager/workerpool"
 )
 
@@ -19,32 +19,38 @@ type oomHost struct {
 	workers *Table
 }
 
-// Busy implements oom.Host.
-func (h *oomHost) Busy() bool {
-	for _, w := range h.workers.All() {
-		if w.Tasks() > 0 || len(w.Actors()) > 0 {
+// HasWorkers implements oom.Host.
+func (h *oomHost) HasWorkers() bool {
+	for w := range h.workers.Values() {
+		if w.Ready {
 			return true
 		}
 	}
 	return false
 }
 
-// BusyWorkers implements oom.Host.
-func (h *oomHost) BusyWorkers() []oom.Worker {
+// Workers implements oom.Host.
+func (h *oomHost) Workers() []*victim.Worker {
 	tasks := make(map[*kernel.Worker][]*kernel.Task)
 	for _, slot := range h.running.Slots() {
 		if t := slot.Task; t != nil {
 			tasks[t.Worker()] = append(tasks[t.Worker()], t)
 		}
 	}
-	var busy []oom.Worker
+	var ready []*victim.Worker
 	for _, wid := range h.workers.SortedIDs() {
-		if w := h.workers.Get(wid); w.Ready && w.Process != nil && (w.Tasks() > 0 || len(w.Actors()) > 0) {
-			busy = append(busy, oomWorker(w, tasks[w]))
+		if w := h.workers.Get(wid); w.Ready && w.Process != nil {
+			ready = append(ready, describe(w, tasks[w]))
 		}
 	}
-	return busy
+	return ready
 }
+
+// StoreBytes implements oom.Host.
+func (h *oomHost) StoreBytes() uint64 { return h.Store.Stats().ObjectBytes }
+
+// Now implements oom.Host.
+func (h *oomHost) Now() int64 { return h.Loop.Now() }
 
 // HasWorker implements oom.Host.
 func (h *oomHost) HasWorker(wid id.Worker) bool { return h.workers.Get(wid) != nil }
@@ -53,26 +59,30 @@ func (h *oomHost) HasWorker(wid id.Worker) bool { return h.workers.Get(wid) != n
 func (h *oomHost) EvictCache() bool { return h.Cluster.Objects.EvictCache() }
 
 // Kill implements oom.Host.
-func (h *oomHost) Kill(wid id.Worker, reason string) bool {
-	w := h.workers.Get(wid)
-	if w == nil || w.Killed != "" {
+func (h *oomHost) Kill(v *victim.Worker, reason string) bool {
+	w := h.workers.Get(v.ID)
+	if w == nil || w.Killed != "" || v.Idle && w.Busy() {
 		return false
 	}
 	w.NoteKilled(reason)
 	w.OOMKilled = true
 	h.Sched.Retire(w.Sched, h.Loop.Now())
-	if err := h.workers.killProcess(wid, workerpool.CauseMemory); err != nil {
+	if err := h.workers.killProcess(w.ID, workerpool.CauseMemory); err != nil {
 		h.Log.Error("cannot kill a worker", "pid", w.PID(), "error", err)
 	}
 	return true
 }
 
-// oomWorker describes a worker that runs these tasks.
-func oomWorker(w *kernel.Worker, tasks []*kernel.Task) oom.Worker {
-	m := oom.Worker{ID: w.ID, Job: w.Job.ID, PID: w.Process.PID(), Started: w.LastDispatch, Retriable: true}
+// describe describes a worker that has these tasks.
+func describe(w *kernel.Worker, tasks []*kernel.Task) *victim.Worker {
+	m := &victim.Worker{
+		ID: w.ID, Job: w.Job.ID, PID: w.Process.PID(), Started: w.LastDispatch, Idle: !w.Busy(), Retriable: true,
+		Requested: w.Requested().Bytes,
+	}
 	var names []string
 	for _, a := range w.Actors() {
 		m.Retriable = m.Retriable && a.MayRestart()
+		m.Essential = m.Essential || victim.IsEssential(kernel.ActorOf(a).Template.Frame.GetClass())
 		names = append(names, kernel.ActorOf(a).Template.Name)
 	}
 	const namesMax = 3

@@ -118,6 +118,28 @@ func TestAnActorDiesForLackOfMemory(t *testing.T) {
 	})
 }
 
+func TestAnIdleWorkerIsKilledInsteadOfAnActor(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w, m := nodetest.OpenWithFakeMemory(t, 0)
+		d, host := w.PythonDriver()
+		a := d.Submit(d.Template(nodetest.AnActor, nodetest.InPython))
+		host.Done(host.Execute(), "made")
+		d.Result(a, 0)
+		c := d.Submit(d.Template(nodetest.AFunction, nodetest.InPython))
+		idle := w.PythonWorker()
+		idle.Done(idle.Executes(c), "done")
+		d.Result(c, 0)
+		m.Set(96 << 30)
+		idle.Order()
+		m.Set(89 << 30)
+		time.Sleep(time.Second)
+		call := d.Submit(d.Template(nodetest.AMethod, nodetest.InPython), nodetest.On(a))
+		host.Done(host.Executes(call), "alive")
+		d.Result(call, 0)
+	})
+}
+
 func TestAKernelOOMKillIsReportedAsOutOfMemory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -171,7 +193,7 @@ func TestATaskInOOMBackoffCanBeCancelledAndStopsWithItsJob(t *testing.T) {
 	})
 }
 
-func TestAnIdleNodeDoesNotCheckItsMemory(t *testing.T) {
+func TestAnIdleWorkerIsKilledAndANodeWithoutWorkersDoesNotCheckItsMemory(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w, m := nodetest.OpenWithFakeMemory(t, 0)
@@ -182,6 +204,11 @@ func TestAnIdleNodeDoesNotCheckItsMemory(t *testing.T) {
 		<-m.Checks
 		wk.Done(e, "done")
 		d.Result(c, 0)
+		time.Sleep(time.Second)
+		m.Set(96 << 30)
+		if cause := wk.Order(); cause != string(workerpool.CauseMemory) {
+			t.Errorf("the worker is killed because %s", cause)
+		}
 		wait.UntilMet(t, func() string {
 			w.N.Loop.Lock()
 			defer w.N.Loop.Unlock()

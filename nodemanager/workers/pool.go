@@ -55,6 +55,7 @@ func (wt *Table) openPool(output *Output, notify func(kernel.Process, *workerpoo
 		Logs:            wt.Config.Logs,
 		Logger:          wt.Config.Logger,
 		OwnProcess:      wt.Config.OwnProcess,
+		Groups:          wt.Config.Groups,
 		InheritEnv:      inherit,
 		StartBackoffMax: startBackoffMax,
 		ProcessesMax:    wt.Config.ProcessesMax(),

@@ -137,6 +137,15 @@ func (wt *Table) workerEnv(j *kernel.Job, isolated bool, env string) map[string]
 	return vars
 }
 
+// collectBeforeLimit makes a Go worker collect its garbage before that takes it over its memory limit, unless the user
+// has set such a limit.
+func collectBeforeLimit(vars map[string]string, w *kernel.Worker) {
+	const name = "GOMEMLIMIT"
+	if _, set := vars[name]; !set && w.Limits.Memory > 0 && w.Language == mobulav1.Language_LANGUAGE_GO {
+		vars[name] = strconv.FormatUint(w.Limits.Memory/10*8, 10)
+	}
+}
+
 // withholdSetup removes the configurations of other languages' set-up functions. A worker hides only those of its own
 // language from its subprocesses.
 func withholdSetup(vars map[string]string, language mobulav1.Language) {

@@ -58,13 +58,15 @@ func (wt *Table) Start(sw *scheduler.Worker) {
 		Abandoned:     make(map[uint64]*kernel.Task),
 		AbandonedRefs: make(map[uint64]kernel.AbandonedRefs),
 		Started:       time.Now(),
+		Limits:        wt.limitsOf(sw),
 	}
 	_, _ = rand.Read(w.ID[:]) // Read never returns an error.
 	sw.Record, w.Record = w, w
 	w.Init(sw, w.Isolated)
 	wt.byID[w.ID] = w
 	spec := wt.workerSpec(j, sw.Env(), w.Isolated)
-	spec.Worker = w.ID
+	spec.Worker, spec.Group = w.ID, w.Limits.Group
+	collectBeforeLimit(spec.Env, w)
 	addImports(&spec, j, sw.Imports())
 	var err error
 	w.GPUs, err = restrictDevices(spec.Env, wt.Config.GPUVariable, deviceGrants(w, wt.Sched.Ledger(), spec.Env))
@@ -95,6 +97,15 @@ func (wt *Table) Start(sw *scheduler.Worker) {
 			}
 		})
 	})
+}
+
+// limitsOf returns the limits of a new worker.
+func (wt *Table) limitsOf(sw *scheduler.Worker) kernel.WorkerLimits {
+	l := kernel.WorkerLimits{Memory: sw.MemoryLimit()}
+	if wt.Config.Groups != nil {
+		l.Group = wt.Config.Groups.New(l.Memory)
+	}
+	return l
 }
 
 // launch starts a process. If the job's workers are in a crash loop, it first waits as long as the pool demands. The

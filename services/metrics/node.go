@@ -45,6 +45,9 @@ func (s *Server) nodeFigures(ctx context.Context) (*exposition.Page, error) {
 	addProblems(page, status.GetNode().GetProblems())
 	addRuntime(page)
 	s.machine.addTo(page, time.Now())
+	if err := s.addGPUs(ctx, page); err != nil {
+		return nil, err
+	}
 	tasks, err := s.cfg.Node.SummarizeTasks(ctx, &mobulav1.SummarizeTasksRequest{})
 	if err != nil {
 		return nil, err

@@ -111,7 +111,7 @@ var pureDirs = []string{
 	"nodemanager/peerref", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
 	"nodemanager/standby", "nodemanager/bundleplan", "nodemanager/orphan", "services/jobs/submission",
 	"services/gateway/internal/resume", "services/autoscaler/decision", "internal/accelerator",
-	"internal/keyspace", "internal/option",
+	"internal/keyspace", "internal/option", "nodemanager/victim",
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.

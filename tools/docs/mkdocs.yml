@@ -164,6 +164,7 @@ nav:
       - clusters/jobs.md
       - clusters/long-jobs.md
       - clusters/sharing.md
+      - clusters/greedy-work.md
       - clusters/remote-drivers.md
       - clusters/services.md
       - clusters/inspecting.md

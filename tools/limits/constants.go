@@ -25,7 +25,8 @@ var (
 	identifier = regexp.MustCompile(`\b[A-Za-z_][\w.]*`)
 	// inSeconds has the units of time that Go's constants use.
 	inSeconds = map[string]string{
-		"millisecond": "0.001", "time.Second": "1", "minute": "60", "time.Minute": "60", "time.Hour": "3600",
+		"millisecond": "0.001", "time.Millisecond": "0.001", "time.Second": "1",
+		"minute": "60", "time.Minute": "60", "time.Hour": "3600",
 	}
 )
 

@@ -185,6 +185,9 @@ type Error struct {
 	Stack string
 	// Hint says what to do; empty when there is nothing to add.
 	Hint string
+	// MemoryLimit is the option MemoryLimit that the task or the actor has exceeded, and PeakMemory is the most memory
+	// that it was seen to have. Both are in bytes, and 0 for other errors.
+	MemoryLimit, PeakMemory int64
 
 	cause error
 	value *mobulav1.ErrorValue // as received; nil for an error of this process
@@ -285,6 +288,7 @@ func fromValue(r *core.Error) *Error {
 		ActorID:   hex.EncodeToString(v.GetActorId()),
 		ObjectID:  hex.EncodeToString(v.GetObjectId()),
 	}
+	e.MemoryLimit, e.PeakMemory = int64(v.GetMemoryLimitBytes()), int64(v.GetPeakMemoryBytes())
 	e.cause = publicCause(r)
 	return e
 }

@@ -67,8 +67,13 @@ func CPU(n float64) Option { return quantity("cpu", n) }
 // gets its own process.
 func GPU(n float64) Option { return quantity("gpu", n) }
 
-// Memory requests that many bytes of memory. The amount is used for scheduling, and is not enforced.
+// Memory requests that many bytes of memory. The amount is used for scheduling. MemoryLimit sets a limit.
 func Memory(bytes int64) Option { return number("memory", bytes) }
+
+// MemoryLimit limits the private memory of a task or an actor, with its subprocesses, to that many bytes. Values in the
+// object store do not count. The work gets a new process, which is killed above the limit. A task then fails with the
+// kind OutOfMemory and is not retried, and an actor restarts if MaxRestarts allows it. The limit reserves nothing.
+func MemoryLimit(bytes int64) Option { return number("memory_limit", bytes) }
 
 // Resource requests units of a custom resource.
 func Resource(name string, n float64) Option {

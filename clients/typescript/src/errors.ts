@@ -64,6 +64,8 @@ export interface ErrorDetails {
   readonly reason?: ErrorReason;
   readonly actorId?: string;
   readonly objectId?: string;
+  readonly memoryLimit?: number;
+  readonly peakMemory?: number;
   readonly execution?: Execution;
   readonly hint?: string;
   readonly function?: string;
@@ -89,6 +91,10 @@ export class MobulaError extends Error {
   readonly hint: string;
   /** The function or method that the error is about; may be empty. */
   readonly function: string;
+  /** The `memoryLimit` that the task or the actor has exceeded, in bytes. Other errors do not have it. */
+  declare readonly memoryLimit?: number;
+  /** With `memoryLimit`: the most memory that the work was seen to have, in bytes. */
+  declare readonly peakMemory?: number;
 
   constructor(code: ErrorCode, message: string, details: ErrorDetails = {}) {
     super(message, "cause" in details ? { cause: details.cause } : undefined);
@@ -99,6 +105,10 @@ export class MobulaError extends Error {
     this.execution = details.execution ?? "";
     this.hint = details.hint ?? "";
     this.function = details.function ?? "";
+    if (details.memoryLimit) {
+      this.memoryLimit = details.memoryLimit;
+      this.peakMemory = details.peakMemory ?? details.memoryLimit;
+    }
   }
 }
 

@@ -16,6 +16,11 @@ interface ResourceOptions {
   readonly numGpus?: number;
   /** Memory in bytes. */
   readonly memory?: number;
+  /**
+   * The most private memory in bytes, with that of subprocesses. The work gets a new process, which is killed above the
+   * limit. A task then fails with the code OUT_OF_MEMORY, and is not retried. The limit reserves nothing.
+   */
+  readonly memoryLimit?: number;
   /** Custom resources. */
   readonly resources?: Readonly<Record<string, number>>;
   /** The order among the waiting work of the same job, from −9 to 9; 0 by default. Higher starts first. */

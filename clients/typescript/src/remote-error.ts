@@ -30,6 +30,8 @@ export function fromErrorValue(value: ErrorValue): MobulaError {
     reason: (value.reason === WireReason.UNSPECIFIED ? "" : (WireReason[value.reason] ?? "")) as ErrorReason,
     actorId: Buffer.from(value.actorId).toString("hex"),
     objectId: Buffer.from(value.objectId).toString("hex"),
+    memoryLimit: Number(value.memoryLimitBytes),
+    peakMemory: Number(value.peakMemoryBytes),
     execution: EXECUTIONS[value.execution] ?? "",
     hint: inTypeScript(value.hint),
     function: value.function,

@@ -119,3 +119,12 @@ test("an actor is found by its name, and made once", async () => {
   mobula.kill(found);
   await assert.rejects(mobula.getActor("nobody"), { code: "NOT_FOUND" });
 });
+
+test("a task over its memory limit fails with its peak and its limit", async () => {
+  const memoryLimit = 200 << 20;
+  await assert.rejects(mobula.get(remote.leak.options({ memoryLimit }).remote()), (error: mobula.MobulaError) => {
+    if (process.env.MOBULA_PORTABLE) return error.message.includes("does not report the memory of a process");
+    assert.deepEqual([error.code, error.memoryLimit], ["OUT_OF_MEMORY", memoryLimit]);
+    return (error.peakMemory ?? 0) >= memoryLimit;
+  });
+});

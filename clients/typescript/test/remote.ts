@@ -205,3 +205,12 @@ export const readWithLostWakeup = mobula.remote("readWithLostWakeup", async () =
   }
   return lost === 3;
 });
+
+/** Takes memory in Node.js's heap until it is killed. */
+export const leak = mobula.remote("leak", async (): Promise<never> => {
+  const kept: number[][] = [];
+  for (;;) {
+    kept.push(new Array(1 << 20).fill(0.5));
+    await new Promise((resolve) => setTimeout(resolve, kept.length < 64 ? 5 : 3_600_000));
+  }
+});

@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/agent/cluster"
 	"github.com/mobula-dev/mobula/agent/raynode"
+	"github.com/mobula-dev/mobula/cmd/mobula/isolationflags"
 	"github.com/mobula-dev/mobula/cmd/mobula/leaseflags"
 	"github.com/mobula-dev/mobula/cmd/mobula/termination"
 	"github.com/mobula-dev/mobula/internal/raytoken"
@@ -36,6 +37,7 @@ type nodeFlags struct {
 	password           string
 	joinTimeout        time.Duration
 	http               httpFlags
+	isolation          isolationflags.Flags
 }
 
 // ignoredFlag is a flag of Ray's that has no effect.
@@ -52,7 +54,6 @@ func ignoredFlags() []ignoredFlag {
 	flags := []ignoredFlag{
 		{name: "disable-usage-stats", isSwitch: true}, {name: "no-monitor", isSwitch: true},
 		{name: "no-redirect-output", isSwitch: true}, {name: "ray-debugger-external", isSwitch: true},
-		{name: "enable-resource-isolation", isSwitch: true, why: "Mobula creates no cgroups"},
 	}
 	add := func(why string, names ...string) {
 		for _, name := range names {
@@ -62,7 +63,6 @@ func ignoredFlags() []ignoredFlag {
 	add("", "object-manager-port", "min-worker-port", "max-worker-port", "worker-port-list",
 		"dashboard-agent-grpc-port", "dashboard-grpc-port",
 		"runtime-env-agent-port", "plasma-directory", "include-log-monitor")
-	add("Mobula creates no cgroups", "system-reserved-cpu", "system-reserved-memory", "cgroup-path")
 	add("Mobula uses no Redis", "redis-username", "redis-port", "redis-shard-ports", "redis-max-memory")
 	add(`Mobula's autoscaler is the command "mobula autoscale", which has its own file`, "autoscaling-config")
 	add("Mobula does not have Ray's internal settings", "system-config", "proxy-server-url")
@@ -98,6 +98,7 @@ func (n *nodeFlags) register(cmd *cobra.Command) {
 	leaseflags.AddLease(cmd)
 	termination.AddDrainFlag(cmd)
 	n.http.register(cmd)
+	n.isolation.Add(cmd)
 	for _, flag := range ignoredFlags() {
 		if flag.isSwitch {
 			f.Bool(flag.name, false, "")
@@ -125,6 +126,11 @@ func (n *nodeFlags) notes(cmd *cobra.Command) (notes []string) {
 	for _, flag := range ignoredFlags() {
 		if flag.why != "" && cmd.Flags().Changed(flag.name) {
 			notes = append(notes, fmt.Sprintf("--%s does nothing: %s.", flag.name, flag.why))
+		}
+	}
+	for _, name := range []string{isolationflags.CPU, isolationflags.Memory, isolationflags.Path} {
+		if cmd.Flags().Changed(name) && !n.isolation.Enabled() {
+			notes = append(notes, fmt.Sprintf("--%s does nothing: it needs --%s.", name, isolationflags.Enable))
 		}
 	}
 	if n.password != n.usablePassword() {
@@ -175,6 +181,11 @@ func (n *nodeFlags) config(cmd *cobra.Command, at raynode.Binding) (cfg agent.Co
 	}
 	if given("metrics-export-port") {
 		cfg.MetricsPort, cfg.Metrics = new(int(n.metricsPort)), metrics.ServeAt(at.Host)
+	}
+	if n.isolation.Enabled() {
+		if cfg.Isolation, err = n.isolation.Isolation(cmd); err != nil {
+			return cfg, err
+		}
 	}
 	if cfg.Resources, err = parseResources(n.resources); err != nil {
 		return cfg, fmt.Errorf("--resources %q: %w", n.resources, err)

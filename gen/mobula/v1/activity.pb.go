@@ -78,7 +78,7 @@ func (x AutoscalerStatus_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AutoscalerStatus_State.Descriptor instead.
 func (AutoscalerStatus_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{10, 0}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{11, 0}
 }
 
 // GetProgressRequest asks for the progress of jobs.
@@ -379,8 +379,15 @@ type FunctionProgress struct {
 	FirstSubmittedUnixNs int64 `protobuf:"varint,17,opt,name=first_submitted_unix_ns,json=firstSubmittedUnixNs,proto3" json:"first_submitted_unix_ns,omitempty"`
 	// When the latest task finished or failed; 0 if none has.
 	LastEndedUnixNs int64 `protobuf:"varint,18,opt,name=last_ended_unix_ns,json=lastEndedUnixNs,proto3" json:"last_ended_unix_ns,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The largest WorkUse.peak_memory_bytes of its tasks. For a constructor, it covers the whole life of the actors.
+	PeakMemoryBytes uint64 `protobuf:"varint,19,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"`
+	// Set if a task or an actor has used far more memory than it requests. It describes the largest excess, in bytes.
+	MemoryOveruse *Overuse `protobuf:"bytes,20,opt,name=memory_overuse,json=memoryOveruse,proto3" json:"memory_overuse,omitempty"`
+	// Set if a task or an actor has kept far more CPUs busy than it requests, for at least a second. It describes the
+	// largest excess, in CPUs.
+	CpuOveruse    *Overuse `protobuf:"bytes,21,opt,name=cpu_overuse,json=cpuOveruse,proto3" json:"cpu_overuse,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FunctionProgress) Reset() {
@@ -539,6 +546,82 @@ func (x *FunctionProgress) GetLastEndedUnixNs() int64 {
 	return 0
 }
 
+func (x *FunctionProgress) GetPeakMemoryBytes() uint64 {
+	if x != nil {
+		return x.PeakMemoryBytes
+	}
+	return 0
+}
+
+func (x *FunctionProgress) GetMemoryOveruse() *Overuse {
+	if x != nil {
+		return x.MemoryOveruse
+	}
+	return nil
+}
+
+func (x *FunctionProgress) GetCpuOveruse() *Overuse {
+	if x != nil {
+		return x.CpuOveruse
+	}
+	return nil
+}
+
+// Overuse compares what a task or an actor has used of a resource with its request.
+type Overuse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The amount that it has used.
+	Used float64 `protobuf:"fixed64,1,opt,name=used,proto3" json:"used,omitempty"`
+	// The amount that it requests; 0 if it requests none.
+	Requested     float64 `protobuf:"fixed64,2,opt,name=requested,proto3" json:"requested,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Overuse) Reset() {
+	*x = Overuse{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Overuse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Overuse) ProtoMessage() {}
+
+func (x *Overuse) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Overuse.ProtoReflect.Descriptor instead.
+func (*Overuse) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Overuse) GetUsed() float64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *Overuse) GetRequested() float64 {
+	if x != nil {
+		return x.Requested
+	}
+	return 0
+}
+
 // FunctionEdge counts the objects that the tasks of one function received from another. A task is counted when it has finished or failed.
 type FunctionEdge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -556,7 +639,7 @@ type FunctionEdge struct {
 
 func (x *FunctionEdge) Reset() {
 	*x = FunctionEdge{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[4]
+	mi := &file_mobula_v1_activity_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -568,7 +651,7 @@ func (x *FunctionEdge) String() string {
 func (*FunctionEdge) ProtoMessage() {}
 
 func (x *FunctionEdge) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[4]
+	mi := &file_mobula_v1_activity_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -581,7 +664,7 @@ func (x *FunctionEdge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionEdge.ProtoReflect.Descriptor instead.
 func (*FunctionEdge) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{4}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FunctionEdge) GetProducer() string {
@@ -641,7 +724,7 @@ type FailureGroup struct {
 
 func (x *FailureGroup) Reset() {
 	*x = FailureGroup{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[5]
+	mi := &file_mobula_v1_activity_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -653,7 +736,7 @@ func (x *FailureGroup) String() string {
 func (*FailureGroup) ProtoMessage() {}
 
 func (x *FailureGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[5]
+	mi := &file_mobula_v1_activity_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -666,7 +749,7 @@ func (x *FailureGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureGroup.ProtoReflect.Descriptor instead.
 func (*FailureGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{5}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *FailureGroup) GetFunction() string {
@@ -754,7 +837,7 @@ type GetWaitingRequest struct {
 
 func (x *GetWaitingRequest) Reset() {
 	*x = GetWaitingRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[6]
+	mi := &file_mobula_v1_activity_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +849,7 @@ func (x *GetWaitingRequest) String() string {
 func (*GetWaitingRequest) ProtoMessage() {}
 
 func (x *GetWaitingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[6]
+	mi := &file_mobula_v1_activity_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +862,7 @@ func (x *GetWaitingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitingRequest.ProtoReflect.Descriptor instead.
 func (*GetWaitingRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{6}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetWaitingRequest) GetScope() Scope {
@@ -827,7 +910,7 @@ type GetWaitingResponse struct {
 
 func (x *GetWaitingResponse) Reset() {
 	*x = GetWaitingResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[7]
+	mi := &file_mobula_v1_activity_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +922,7 @@ func (x *GetWaitingResponse) String() string {
 func (*GetWaitingResponse) ProtoMessage() {}
 
 func (x *GetWaitingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[7]
+	mi := &file_mobula_v1_activity_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +935,7 @@ func (x *GetWaitingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitingResponse.ProtoReflect.Descriptor instead.
 func (*GetWaitingResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{7}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetWaitingResponse) GetGroups() []*WaitingGroup {
@@ -934,7 +1017,7 @@ type WaitingGroup struct {
 
 func (x *WaitingGroup) Reset() {
 	*x = WaitingGroup{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[8]
+	mi := &file_mobula_v1_activity_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +1029,7 @@ func (x *WaitingGroup) String() string {
 func (*WaitingGroup) ProtoMessage() {}
 
 func (x *WaitingGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[8]
+	mi := &file_mobula_v1_activity_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +1042,7 @@ func (x *WaitingGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingGroup.ProtoReflect.Descriptor instead.
 func (*WaitingGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{8}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WaitingGroup) GetJobId() []byte {
@@ -1061,7 +1144,7 @@ type Demand struct {
 
 func (x *Demand) Reset() {
 	*x = Demand{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[9]
+	mi := &file_mobula_v1_activity_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1073,7 +1156,7 @@ func (x *Demand) String() string {
 func (*Demand) ProtoMessage() {}
 
 func (x *Demand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[9]
+	mi := &file_mobula_v1_activity_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1169,7 @@ func (x *Demand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demand.ProtoReflect.Descriptor instead.
 func (*Demand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{9}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Demand) GetResources() map[string]int64 {
@@ -1184,7 +1267,7 @@ type AutoscalerStatus struct {
 
 func (x *AutoscalerStatus) Reset() {
 	*x = AutoscalerStatus{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[10]
+	mi := &file_mobula_v1_activity_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1279,7 @@ func (x *AutoscalerStatus) String() string {
 func (*AutoscalerStatus) ProtoMessage() {}
 
 func (x *AutoscalerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[10]
+	mi := &file_mobula_v1_activity_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1292,7 @@ func (x *AutoscalerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoscalerStatus.ProtoReflect.Descriptor instead.
 func (*AutoscalerStatus) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{10}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AutoscalerStatus) GetId() string {
@@ -1293,7 +1376,7 @@ type NodeGroupStatus struct {
 
 func (x *NodeGroupStatus) Reset() {
 	*x = NodeGroupStatus{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	mi := &file_mobula_v1_activity_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1388,7 @@ func (x *NodeGroupStatus) String() string {
 func (*NodeGroupStatus) ProtoMessage() {}
 
 func (x *NodeGroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[11]
+	mi := &file_mobula_v1_activity_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1401,7 @@ func (x *NodeGroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeGroupStatus.ProtoReflect.Descriptor instead.
 func (*NodeGroupStatus) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{11}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NodeGroupStatus) GetName() string {
@@ -1398,7 +1481,7 @@ type DemandOutlook struct {
 
 func (x *DemandOutlook) Reset() {
 	*x = DemandOutlook{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	mi := &file_mobula_v1_activity_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1493,7 @@ func (x *DemandOutlook) String() string {
 func (*DemandOutlook) ProtoMessage() {}
 
 func (x *DemandOutlook) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[12]
+	mi := &file_mobula_v1_activity_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1506,7 @@ func (x *DemandOutlook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemandOutlook.ProtoReflect.Descriptor instead.
 func (*DemandOutlook) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{12}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DemandOutlook) GetDemand() string {
@@ -1481,7 +1564,7 @@ type AutoscalerAction struct {
 
 func (x *AutoscalerAction) Reset() {
 	*x = AutoscalerAction{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	mi := &file_mobula_v1_activity_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1493,7 +1576,7 @@ func (x *AutoscalerAction) String() string {
 func (*AutoscalerAction) ProtoMessage() {}
 
 func (x *AutoscalerAction) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[13]
+	mi := &file_mobula_v1_activity_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1506,7 +1589,7 @@ func (x *AutoscalerAction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoscalerAction.ProtoReflect.Descriptor instead.
 func (*AutoscalerAction) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AutoscalerAction) GetUnixNs() int64 {
@@ -1536,7 +1619,7 @@ type Deadlock struct {
 
 func (x *Deadlock) Reset() {
 	*x = Deadlock{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[14]
+	mi := &file_mobula_v1_activity_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1631,7 @@ func (x *Deadlock) String() string {
 func (*Deadlock) ProtoMessage() {}
 
 func (x *Deadlock) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[14]
+	mi := &file_mobula_v1_activity_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1644,7 @@ func (x *Deadlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deadlock.ProtoReflect.Descriptor instead.
 func (*Deadlock) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Deadlock) GetJobId() []byte {
@@ -1589,7 +1672,7 @@ type GetWaitGraphRequest struct {
 
 func (x *GetWaitGraphRequest) Reset() {
 	*x = GetWaitGraphRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[15]
+	mi := &file_mobula_v1_activity_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1684,7 @@ func (x *GetWaitGraphRequest) String() string {
 func (*GetWaitGraphRequest) ProtoMessage() {}
 
 func (x *GetWaitGraphRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[15]
+	mi := &file_mobula_v1_activity_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1697,7 @@ func (x *GetWaitGraphRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitGraphRequest.ProtoReflect.Descriptor instead.
 func (*GetWaitGraphRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetWaitGraphRequest) GetTaskIds() [][]byte {
@@ -1635,7 +1718,7 @@ type GetWaitGraphResponse struct {
 
 func (x *GetWaitGraphResponse) Reset() {
 	*x = GetWaitGraphResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[16]
+	mi := &file_mobula_v1_activity_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1730,7 @@ func (x *GetWaitGraphResponse) String() string {
 func (*GetWaitGraphResponse) ProtoMessage() {}
 
 func (x *GetWaitGraphResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[16]
+	mi := &file_mobula_v1_activity_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1743,7 @@ func (x *GetWaitGraphResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWaitGraphResponse.ProtoReflect.Descriptor instead.
 func (*GetWaitGraphResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetWaitGraphResponse) GetTasks() []*WaitingTask {
@@ -1687,7 +1770,7 @@ type WaitingTask struct {
 
 func (x *WaitingTask) Reset() {
 	*x = WaitingTask{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[17]
+	mi := &file_mobula_v1_activity_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +1782,7 @@ func (x *WaitingTask) String() string {
 func (*WaitingTask) ProtoMessage() {}
 
 func (x *WaitingTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[17]
+	mi := &file_mobula_v1_activity_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +1795,7 @@ func (x *WaitingTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingTask.ProtoReflect.Descriptor instead.
 func (*WaitingTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WaitingTask) GetTaskId() []byte {
@@ -1756,7 +1839,7 @@ type WaitCondition struct {
 
 func (x *WaitCondition) Reset() {
 	*x = WaitCondition{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[18]
+	mi := &file_mobula_v1_activity_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +1851,7 @@ func (x *WaitCondition) String() string {
 func (*WaitCondition) ProtoMessage() {}
 
 func (x *WaitCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[18]
+	mi := &file_mobula_v1_activity_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +1864,7 @@ func (x *WaitCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitCondition.ProtoReflect.Descriptor instead.
 func (*WaitCondition) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WaitCondition) GetTaskIds() [][]byte {
@@ -1818,7 +1901,7 @@ type GetTaskStreamRequest struct {
 
 func (x *GetTaskStreamRequest) Reset() {
 	*x = GetTaskStreamRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[19]
+	mi := &file_mobula_v1_activity_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +1913,7 @@ func (x *GetTaskStreamRequest) String() string {
 func (*GetTaskStreamRequest) ProtoMessage() {}
 
 func (x *GetTaskStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[19]
+	mi := &file_mobula_v1_activity_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +1926,7 @@ func (x *GetTaskStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskStreamRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskStreamRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetTaskStreamRequest) GetScope() Scope {
@@ -1901,7 +1984,7 @@ type GetTaskStreamResponse struct {
 
 func (x *GetTaskStreamResponse) Reset() {
 	*x = GetTaskStreamResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[20]
+	mi := &file_mobula_v1_activity_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +1996,7 @@ func (x *GetTaskStreamResponse) String() string {
 func (*GetTaskStreamResponse) ProtoMessage() {}
 
 func (x *GetTaskStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[20]
+	mi := &file_mobula_v1_activity_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2009,7 @@ func (x *GetTaskStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskStreamResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskStreamResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetTaskStreamResponse) GetLanes() []*TaskLane {
@@ -1983,7 +2066,7 @@ type TaskLane struct {
 
 func (x *TaskLane) Reset() {
 	*x = TaskLane{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[21]
+	mi := &file_mobula_v1_activity_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1995,7 +2078,7 @@ func (x *TaskLane) String() string {
 func (*TaskLane) ProtoMessage() {}
 
 func (x *TaskLane) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[21]
+	mi := &file_mobula_v1_activity_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2008,7 +2091,7 @@ func (x *TaskLane) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskLane.ProtoReflect.Descriptor instead.
 func (*TaskLane) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TaskLane) GetNodeId() []byte {
@@ -2071,7 +2154,7 @@ type TaskSpan struct {
 
 func (x *TaskSpan) Reset() {
 	*x = TaskSpan{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[22]
+	mi := &file_mobula_v1_activity_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2166,7 @@ func (x *TaskSpan) String() string {
 func (*TaskSpan) ProtoMessage() {}
 
 func (x *TaskSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[22]
+	mi := &file_mobula_v1_activity_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2179,7 @@ func (x *TaskSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSpan.ProtoReflect.Descriptor instead.
 func (*TaskSpan) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TaskSpan) GetBegunUnixNs() int64 {
@@ -2168,7 +2251,7 @@ type GetTaskRequest struct {
 
 func (x *GetTaskRequest) Reset() {
 	*x = GetTaskRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[23]
+	mi := &file_mobula_v1_activity_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2180,7 +2263,7 @@ func (x *GetTaskRequest) String() string {
 func (*GetTaskRequest) ProtoMessage() {}
 
 func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[23]
+	mi := &file_mobula_v1_activity_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2193,7 +2276,7 @@ func (x *GetTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskRequest.ProtoReflect.Descriptor instead.
 func (*GetTaskRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetTaskRequest) GetScope() Scope {
@@ -2237,7 +2320,7 @@ type GetTaskResponse struct {
 
 func (x *GetTaskResponse) Reset() {
 	*x = GetTaskResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[24]
+	mi := &file_mobula_v1_activity_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2249,7 +2332,7 @@ func (x *GetTaskResponse) String() string {
 func (*GetTaskResponse) ProtoMessage() {}
 
 func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[24]
+	mi := &file_mobula_v1_activity_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2262,7 +2345,7 @@ func (x *GetTaskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTaskResponse.ProtoReflect.Descriptor instead.
 func (*GetTaskResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetTaskResponse) GetTask() *TaskInfo {
@@ -2349,7 +2432,7 @@ type TaskAttempt struct {
 
 func (x *TaskAttempt) Reset() {
 	*x = TaskAttempt{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[25]
+	mi := &file_mobula_v1_activity_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2444,7 @@ func (x *TaskAttempt) String() string {
 func (*TaskAttempt) ProtoMessage() {}
 
 func (x *TaskAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[25]
+	mi := &file_mobula_v1_activity_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2457,7 @@ func (x *TaskAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskAttempt.ProtoReflect.Descriptor instead.
 func (*TaskAttempt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TaskAttempt) GetNodeId() []byte {
@@ -2438,7 +2521,7 @@ type TaskArgument struct {
 
 func (x *TaskArgument) Reset() {
 	*x = TaskArgument{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[26]
+	mi := &file_mobula_v1_activity_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +2533,7 @@ func (x *TaskArgument) String() string {
 func (*TaskArgument) ProtoMessage() {}
 
 func (x *TaskArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[26]
+	mi := &file_mobula_v1_activity_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +2546,7 @@ func (x *TaskArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskArgument.ProtoReflect.Descriptor instead.
 func (*TaskArgument) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TaskArgument) GetObjectId() []byte {
@@ -2518,7 +2601,7 @@ type GetUsageRequest struct {
 
 func (x *GetUsageRequest) Reset() {
 	*x = GetUsageRequest{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[27]
+	mi := &file_mobula_v1_activity_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2530,7 +2613,7 @@ func (x *GetUsageRequest) String() string {
 func (*GetUsageRequest) ProtoMessage() {}
 
 func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[27]
+	mi := &file_mobula_v1_activity_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2543,7 +2626,7 @@ func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetUsageRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetUsageRequest) GetScope() Scope {
@@ -2587,7 +2670,7 @@ type GetUsageResponse struct {
 
 func (x *GetUsageResponse) Reset() {
 	*x = GetUsageResponse{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[28]
+	mi := &file_mobula_v1_activity_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2682,7 @@ func (x *GetUsageResponse) String() string {
 func (*GetUsageResponse) ProtoMessage() {}
 
 func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[28]
+	mi := &file_mobula_v1_activity_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2695,7 @@ func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetUsageResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetUsageResponse) GetNodes() []*NodeUsage {
@@ -2670,13 +2753,15 @@ type NodeUsage struct {
 	GpusUsed []float64 `protobuf:"fixed64,17,rep,packed,name=gpus_used,json=gpusUsed,proto3" json:"gpus_used,omitempty"`
 	// The memory in use on its GPUs. It is measured every five seconds. Older nodes leave it empty.
 	GpuMemoryBytes []float64 `protobuf:"fixed64,18,rep,packed,name=gpu_memory_bytes,json=gpuMemoryBytes,proto3" json:"gpu_memory_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The present state of each GPU that it offers. Older nodes leave it empty.
+	GpuDevices    []*GPUUsage `protobuf:"bytes,19,rep,name=gpu_devices,json=gpuDevices,proto3" json:"gpu_devices,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeUsage) Reset() {
 	*x = NodeUsage{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[29]
+	mi := &file_mobula_v1_activity_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2773,7 @@ func (x *NodeUsage) String() string {
 func (*NodeUsage) ProtoMessage() {}
 
 func (x *NodeUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[29]
+	mi := &file_mobula_v1_activity_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2786,7 @@ func (x *NodeUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeUsage.ProtoReflect.Descriptor instead.
 func (*NodeUsage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NodeUsage) GetNodeId() []byte {
@@ -2830,6 +2915,13 @@ func (x *NodeUsage) GetGpuMemoryBytes() []float64 {
 	return nil
 }
 
+func (x *NodeUsage) GetGpuDevices() []*GPUUsage {
+	if x != nil {
+		return x.GpuDevices
+	}
+	return nil
+}
+
 // WorkerUsage is the current resource usage of one worker process.
 type WorkerUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2847,7 +2939,7 @@ type WorkerUsage struct {
 
 func (x *WorkerUsage) Reset() {
 	*x = WorkerUsage{}
-	mi := &file_mobula_v1_activity_proto_msgTypes[30]
+	mi := &file_mobula_v1_activity_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +2951,7 @@ func (x *WorkerUsage) String() string {
 func (*WorkerUsage) ProtoMessage() {}
 
 func (x *WorkerUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_activity_proto_msgTypes[30]
+	mi := &file_mobula_v1_activity_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +2964,7 @@ func (x *WorkerUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerUsage.ProtoReflect.Descriptor instead.
 func (*WorkerUsage) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WorkerUsage) GetWorkerId() []byte {
@@ -2903,6 +2995,97 @@ func (x *WorkerUsage) GetMemoryBytes() uint64 {
 	return 0
 }
 
+// GPUUsage is the present state of one GPU.
+type GPUUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its position among the GPUs of its node, from 0.
+	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// Its UUID. If it is empty, nvidia-smi does not report the GPU's load, and the three figures have no meaning.
+	Uuid string `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	// Its utilization, from 0 to 1.
+	Utilization float64 `protobuf:"fixed64,3,opt,name=utilization,proto3" json:"utilization,omitempty"`
+	// Its memory in use.
+	MemoryBytes uint64 `protobuf:"varint,4,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// All its memory.
+	MemoryCapacityBytes uint64 `protobuf:"varint,5,opt,name=memory_capacity_bytes,json=memoryCapacityBytes,proto3" json:"memory_capacity_bytes,omitempty"`
+	// The actors and running tasks to which it is assigned; at most 100.
+	Holders       []*RunningWork `protobuf:"bytes,6,rep,name=holders,proto3" json:"holders,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GPUUsage) Reset() {
+	*x = GPUUsage{}
+	mi := &file_mobula_v1_activity_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GPUUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GPUUsage) ProtoMessage() {}
+
+func (x *GPUUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_activity_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GPUUsage.ProtoReflect.Descriptor instead.
+func (*GPUUsage) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_activity_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *GPUUsage) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *GPUUsage) GetUuid() string {
+	if x != nil {
+		return x.Uuid
+	}
+	return ""
+}
+
+func (x *GPUUsage) GetUtilization() float64 {
+	if x != nil {
+		return x.Utilization
+	}
+	return 0
+}
+
+func (x *GPUUsage) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *GPUUsage) GetMemoryCapacityBytes() uint64 {
+	if x != nil {
+		return x.MemoryCapacityBytes
+	}
+	return 0
+}
+
+func (x *GPUUsage) GetHolders() []*RunningWork {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
 var File_mobula_v1_activity_proto protoreflect.FileDescriptor
 
 const file_mobula_v1_activity_proto_rawDesc = "" +
@@ -2929,7 +3112,7 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\bfailures\x18\b \x03(\v2\x17.mobula.v1.FailureGroupR\bfailures\x12)\n" +
 	"\x10failures_omitted\x18\t \x01(\x04R\x0ffailuresOmitted\x12-\n" +
 	"\x13last_failed_unix_ns\x18\n" +
-	" \x01(\x03R\x10lastFailedUnixNs\"\xa3\x06\n" +
+	" \x01(\x03R\x10lastFailedUnixNs\"\xbf\a\n" +
 	"\x10FunctionProgress\x12\x1a\n" +
 	"\bfunction\x18\x01 \x01(\tR\bfunction\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x1c\n" +
@@ -2950,13 +3133,20 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\n" +
 	"per_second\x18\x10 \x01(\x01R\tperSecond\x125\n" +
 	"\x17first_submitted_unix_ns\x18\x11 \x01(\x03R\x14firstSubmittedUnixNs\x12+\n" +
-	"\x12last_ended_unix_ns\x18\x12 \x01(\x03R\x0flastEndedUnixNs\x1a?\n" +
+	"\x12last_ended_unix_ns\x18\x12 \x01(\x03R\x0flastEndedUnixNs\x12*\n" +
+	"\x11peak_memory_bytes\x18\x13 \x01(\x04R\x0fpeakMemoryBytes\x129\n" +
+	"\x0ememory_overuse\x18\x14 \x01(\v2\x12.mobula.v1.OveruseR\rmemoryOveruse\x123\n" +
+	"\vcpu_overuse\x18\x15 \x01(\v2\x12.mobula.v1.OveruseR\n" +
+	"cpuOveruse\x1a?\n" +
 	"\x11FailedByKindEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a?\n" +
 	"\x11RunHistogramEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"{\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\";\n" +
+	"\aOveruse\x12\x12\n" +
+	"\x04used\x18\x01 \x01(\x01R\x04used\x12\x1c\n" +
+	"\trequested\x18\x02 \x01(\x01R\trequested\"{\n" +
 	"\fFunctionEdge\x12\x1a\n" +
 	"\bproducer\x18\x01 \x01(\tR\bproducer\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x14\n" +
@@ -3145,7 +3335,7 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\aworkers\x18\x04 \x01(\bR\aworkers\"o\n" +
 	"\x10GetUsageResponse\x12*\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x14.mobula.v1.NodeUsageR\x05nodes\x12/\n" +
-	"\bcoverage\x18\x02 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xb0\x05\n" +
+	"\bcoverage\x18\x02 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\"\xe6\x05\n" +
 	"\tNodeUsage\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x12\n" +
 	"\x04cpus\x18\x02 \x01(\x01R\x04cpus\x12\x12\n" +
@@ -3166,13 +3356,22 @@ const file_mobula_v1_activity_proto_rawDesc = "" +
 	"\fcpus_offered\x18\x0f \x01(\x01H\x00R\vcpusOffered\x88\x01\x01\x129\n" +
 	"\x19gpu_memory_capacity_bytes\x18\x10 \x01(\x01R\x16gpuMemoryCapacityBytes\x12\x1b\n" +
 	"\tgpus_used\x18\x11 \x03(\x01R\bgpusUsed\x12(\n" +
-	"\x10gpu_memory_bytes\x18\x12 \x03(\x01R\x0egpuMemoryBytesB\x0f\n" +
+	"\x10gpu_memory_bytes\x18\x12 \x03(\x01R\x0egpuMemoryBytes\x124\n" +
+	"\vgpu_devices\x18\x13 \x03(\v2\x13.mobula.v1.GPUUsageR\n" +
+	"gpuDevicesB\x0f\n" +
 	"\r_cpus_offered\"|\n" +
 	"\vWorkerUsage\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\fR\bworkerId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\x05R\x03pid\x12\x1b\n" +
 	"\tcpus_used\x18\x03 \x01(\x01R\bcpusUsed\x12!\n" +
-	"\fmemory_bytes\x18\x04 \x01(\x04R\vmemoryBytes2\xd6\x03\n" +
+	"\fmemory_bytes\x18\x04 \x01(\x04R\vmemoryBytes\"\xdf\x01\n" +
+	"\bGPUUsage\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12\x12\n" +
+	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12 \n" +
+	"\vutilization\x18\x03 \x01(\x01R\vutilization\x12!\n" +
+	"\fmemory_bytes\x18\x04 \x01(\x04R\vmemoryBytes\x122\n" +
+	"\x15memory_capacity_bytes\x18\x05 \x01(\x04R\x13memoryCapacityBytes\x120\n" +
+	"\aholders\x18\x06 \x03(\v2\x16.mobula.v1.RunningWorkR\aholders2\xd6\x03\n" +
 	"\x0fActivityService\x12L\n" +
 	"\vGetProgress\x12\x1d.mobula.v1.GetProgressRequest\x1a\x1e.mobula.v1.GetProgressResponse\x12I\n" +
 	"\n" +
@@ -3195,121 +3394,128 @@ func file_mobula_v1_activity_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_activity_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_mobula_v1_activity_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_mobula_v1_activity_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_mobula_v1_activity_proto_goTypes = []any{
 	(AutoscalerStatus_State)(0),   // 0: mobula.v1.AutoscalerStatus.State
 	(*GetProgressRequest)(nil),    // 1: mobula.v1.GetProgressRequest
 	(*GetProgressResponse)(nil),   // 2: mobula.v1.GetProgressResponse
 	(*JobProgress)(nil),           // 3: mobula.v1.JobProgress
 	(*FunctionProgress)(nil),      // 4: mobula.v1.FunctionProgress
-	(*FunctionEdge)(nil),          // 5: mobula.v1.FunctionEdge
-	(*FailureGroup)(nil),          // 6: mobula.v1.FailureGroup
-	(*GetWaitingRequest)(nil),     // 7: mobula.v1.GetWaitingRequest
-	(*GetWaitingResponse)(nil),    // 8: mobula.v1.GetWaitingResponse
-	(*WaitingGroup)(nil),          // 9: mobula.v1.WaitingGroup
-	(*Demand)(nil),                // 10: mobula.v1.Demand
-	(*AutoscalerStatus)(nil),      // 11: mobula.v1.AutoscalerStatus
-	(*NodeGroupStatus)(nil),       // 12: mobula.v1.NodeGroupStatus
-	(*DemandOutlook)(nil),         // 13: mobula.v1.DemandOutlook
-	(*AutoscalerAction)(nil),      // 14: mobula.v1.AutoscalerAction
-	(*Deadlock)(nil),              // 15: mobula.v1.Deadlock
-	(*GetWaitGraphRequest)(nil),   // 16: mobula.v1.GetWaitGraphRequest
-	(*GetWaitGraphResponse)(nil),  // 17: mobula.v1.GetWaitGraphResponse
-	(*WaitingTask)(nil),           // 18: mobula.v1.WaitingTask
-	(*WaitCondition)(nil),         // 19: mobula.v1.WaitCondition
-	(*GetTaskStreamRequest)(nil),  // 20: mobula.v1.GetTaskStreamRequest
-	(*GetTaskStreamResponse)(nil), // 21: mobula.v1.GetTaskStreamResponse
-	(*TaskLane)(nil),              // 22: mobula.v1.TaskLane
-	(*TaskSpan)(nil),              // 23: mobula.v1.TaskSpan
-	(*GetTaskRequest)(nil),        // 24: mobula.v1.GetTaskRequest
-	(*GetTaskResponse)(nil),       // 25: mobula.v1.GetTaskResponse
-	(*TaskAttempt)(nil),           // 26: mobula.v1.TaskAttempt
-	(*TaskArgument)(nil),          // 27: mobula.v1.TaskArgument
-	(*GetUsageRequest)(nil),       // 28: mobula.v1.GetUsageRequest
-	(*GetUsageResponse)(nil),      // 29: mobula.v1.GetUsageResponse
-	(*NodeUsage)(nil),             // 30: mobula.v1.NodeUsage
-	(*WorkerUsage)(nil),           // 31: mobula.v1.WorkerUsage
-	nil,                           // 32: mobula.v1.FunctionProgress.FailedByKindEntry
-	nil,                           // 33: mobula.v1.FunctionProgress.RunHistogramEntry
-	nil,                           // 34: mobula.v1.WaitingGroup.ResourcesEntry
-	nil,                           // 35: mobula.v1.Demand.ResourcesEntry
-	nil,                           // 36: mobula.v1.Demand.LabelSelectorEntry
-	nil,                           // 37: mobula.v1.DemandOutlook.ResourcesEntry
-	(Scope)(0),                    // 38: mobula.v1.Scope
-	(*Coverage)(nil),              // 39: mobula.v1.Coverage
-	(TemplateKind)(0),             // 40: mobula.v1.TemplateKind
-	(*ErrorValue)(nil),            // 41: mobula.v1.ErrorValue
-	(WaitReason)(0),               // 42: mobula.v1.WaitReason
-	(PlacementGroupStrategy)(0),   // 43: mobula.v1.PlacementGroupStrategy
-	(*ExplanationStep)(nil),       // 44: mobula.v1.ExplanationStep
-	(*TaskInfo)(nil),              // 45: mobula.v1.TaskInfo
+	(*Overuse)(nil),               // 5: mobula.v1.Overuse
+	(*FunctionEdge)(nil),          // 6: mobula.v1.FunctionEdge
+	(*FailureGroup)(nil),          // 7: mobula.v1.FailureGroup
+	(*GetWaitingRequest)(nil),     // 8: mobula.v1.GetWaitingRequest
+	(*GetWaitingResponse)(nil),    // 9: mobula.v1.GetWaitingResponse
+	(*WaitingGroup)(nil),          // 10: mobula.v1.WaitingGroup
+	(*Demand)(nil),                // 11: mobula.v1.Demand
+	(*AutoscalerStatus)(nil),      // 12: mobula.v1.AutoscalerStatus
+	(*NodeGroupStatus)(nil),       // 13: mobula.v1.NodeGroupStatus
+	(*DemandOutlook)(nil),         // 14: mobula.v1.DemandOutlook
+	(*AutoscalerAction)(nil),      // 15: mobula.v1.AutoscalerAction
+	(*Deadlock)(nil),              // 16: mobula.v1.Deadlock
+	(*GetWaitGraphRequest)(nil),   // 17: mobula.v1.GetWaitGraphRequest
+	(*GetWaitGraphResponse)(nil),  // 18: mobula.v1.GetWaitGraphResponse
+	(*WaitingTask)(nil),           // 19: mobula.v1.WaitingTask
+	(*WaitCondition)(nil),         // 20: mobula.v1.WaitCondition
+	(*GetTaskStreamRequest)(nil),  // 21: mobula.v1.GetTaskStreamRequest
+	(*GetTaskStreamResponse)(nil), // 22: mobula.v1.GetTaskStreamResponse
+	(*TaskLane)(nil),              // 23: mobula.v1.TaskLane
+	(*TaskSpan)(nil),              // 24: mobula.v1.TaskSpan
+	(*GetTaskRequest)(nil),        // 25: mobula.v1.GetTaskRequest
+	(*GetTaskResponse)(nil),       // 26: mobula.v1.GetTaskResponse
+	(*TaskAttempt)(nil),           // 27: mobula.v1.TaskAttempt
+	(*TaskArgument)(nil),          // 28: mobula.v1.TaskArgument
+	(*GetUsageRequest)(nil),       // 29: mobula.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),      // 30: mobula.v1.GetUsageResponse
+	(*NodeUsage)(nil),             // 31: mobula.v1.NodeUsage
+	(*WorkerUsage)(nil),           // 32: mobula.v1.WorkerUsage
+	(*GPUUsage)(nil),              // 33: mobula.v1.GPUUsage
+	nil,                           // 34: mobula.v1.FunctionProgress.FailedByKindEntry
+	nil,                           // 35: mobula.v1.FunctionProgress.RunHistogramEntry
+	nil,                           // 36: mobula.v1.WaitingGroup.ResourcesEntry
+	nil,                           // 37: mobula.v1.Demand.ResourcesEntry
+	nil,                           // 38: mobula.v1.Demand.LabelSelectorEntry
+	nil,                           // 39: mobula.v1.DemandOutlook.ResourcesEntry
+	(Scope)(0),                    // 40: mobula.v1.Scope
+	(*Coverage)(nil),              // 41: mobula.v1.Coverage
+	(TemplateKind)(0),             // 42: mobula.v1.TemplateKind
+	(*ErrorValue)(nil),            // 43: mobula.v1.ErrorValue
+	(WaitReason)(0),               // 44: mobula.v1.WaitReason
+	(PlacementGroupStrategy)(0),   // 45: mobula.v1.PlacementGroupStrategy
+	(*ExplanationStep)(nil),       // 46: mobula.v1.ExplanationStep
+	(*TaskInfo)(nil),              // 47: mobula.v1.TaskInfo
+	(*RunningWork)(nil),           // 48: mobula.v1.RunningWork
 }
 var file_mobula_v1_activity_proto_depIdxs = []int32{
-	38, // 0: mobula.v1.GetProgressRequest.scope:type_name -> mobula.v1.Scope
+	40, // 0: mobula.v1.GetProgressRequest.scope:type_name -> mobula.v1.Scope
 	3,  // 1: mobula.v1.GetProgressResponse.jobs:type_name -> mobula.v1.JobProgress
-	39, // 2: mobula.v1.GetProgressResponse.coverage:type_name -> mobula.v1.Coverage
+	41, // 2: mobula.v1.GetProgressResponse.coverage:type_name -> mobula.v1.Coverage
 	4,  // 3: mobula.v1.JobProgress.total:type_name -> mobula.v1.FunctionProgress
 	4,  // 4: mobula.v1.JobProgress.functions:type_name -> mobula.v1.FunctionProgress
-	5,  // 5: mobula.v1.JobProgress.edges:type_name -> mobula.v1.FunctionEdge
-	6,  // 6: mobula.v1.JobProgress.failures:type_name -> mobula.v1.FailureGroup
-	40, // 7: mobula.v1.FunctionProgress.kind:type_name -> mobula.v1.TemplateKind
-	32, // 8: mobula.v1.FunctionProgress.failed_by_kind:type_name -> mobula.v1.FunctionProgress.FailedByKindEntry
-	33, // 9: mobula.v1.FunctionProgress.run_histogram:type_name -> mobula.v1.FunctionProgress.RunHistogramEntry
-	41, // 10: mobula.v1.FailureGroup.error:type_name -> mobula.v1.ErrorValue
-	38, // 11: mobula.v1.GetWaitingRequest.scope:type_name -> mobula.v1.Scope
-	9,  // 12: mobula.v1.GetWaitingResponse.groups:type_name -> mobula.v1.WaitingGroup
-	10, // 13: mobula.v1.GetWaitingResponse.demands:type_name -> mobula.v1.Demand
-	15, // 14: mobula.v1.GetWaitingResponse.deadlocks:type_name -> mobula.v1.Deadlock
-	39, // 15: mobula.v1.GetWaitingResponse.coverage:type_name -> mobula.v1.Coverage
-	11, // 16: mobula.v1.GetWaitingResponse.autoscaler:type_name -> mobula.v1.AutoscalerStatus
-	40, // 17: mobula.v1.WaitingGroup.kind:type_name -> mobula.v1.TemplateKind
-	42, // 18: mobula.v1.WaitingGroup.reason:type_name -> mobula.v1.WaitReason
-	34, // 19: mobula.v1.WaitingGroup.resources:type_name -> mobula.v1.WaitingGroup.ResourcesEntry
-	35, // 20: mobula.v1.Demand.resources:type_name -> mobula.v1.Demand.ResourcesEntry
-	36, // 21: mobula.v1.Demand.label_selector:type_name -> mobula.v1.Demand.LabelSelectorEntry
-	43, // 22: mobula.v1.Demand.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	10, // 23: mobula.v1.Demand.bundles:type_name -> mobula.v1.Demand
-	0,  // 24: mobula.v1.AutoscalerStatus.state:type_name -> mobula.v1.AutoscalerStatus.State
-	12, // 25: mobula.v1.AutoscalerStatus.groups:type_name -> mobula.v1.NodeGroupStatus
-	13, // 26: mobula.v1.AutoscalerStatus.demands:type_name -> mobula.v1.DemandOutlook
-	14, // 27: mobula.v1.AutoscalerStatus.actions:type_name -> mobula.v1.AutoscalerAction
-	37, // 28: mobula.v1.DemandOutlook.resources:type_name -> mobula.v1.DemandOutlook.ResourcesEntry
-	44, // 29: mobula.v1.Deadlock.cycle:type_name -> mobula.v1.ExplanationStep
-	18, // 30: mobula.v1.GetWaitGraphResponse.tasks:type_name -> mobula.v1.WaitingTask
-	19, // 31: mobula.v1.WaitingTask.conditions:type_name -> mobula.v1.WaitCondition
-	44, // 32: mobula.v1.WaitingTask.step:type_name -> mobula.v1.ExplanationStep
-	38, // 33: mobula.v1.GetTaskStreamRequest.scope:type_name -> mobula.v1.Scope
-	22, // 34: mobula.v1.GetTaskStreamResponse.lanes:type_name -> mobula.v1.TaskLane
-	39, // 35: mobula.v1.GetTaskStreamResponse.coverage:type_name -> mobula.v1.Coverage
-	23, // 36: mobula.v1.TaskLane.spans:type_name -> mobula.v1.TaskSpan
-	38, // 37: mobula.v1.GetTaskRequest.scope:type_name -> mobula.v1.Scope
-	45, // 38: mobula.v1.GetTaskResponse.task:type_name -> mobula.v1.TaskInfo
-	41, // 39: mobula.v1.GetTaskResponse.error:type_name -> mobula.v1.ErrorValue
-	26, // 40: mobula.v1.GetTaskResponse.failed_attempts:type_name -> mobula.v1.TaskAttempt
-	27, // 41: mobula.v1.GetTaskResponse.inputs:type_name -> mobula.v1.TaskArgument
-	27, // 42: mobula.v1.GetTaskResponse.consumers:type_name -> mobula.v1.TaskArgument
-	39, // 43: mobula.v1.GetTaskResponse.coverage:type_name -> mobula.v1.Coverage
-	38, // 44: mobula.v1.GetUsageRequest.scope:type_name -> mobula.v1.Scope
-	30, // 45: mobula.v1.GetUsageResponse.nodes:type_name -> mobula.v1.NodeUsage
-	39, // 46: mobula.v1.GetUsageResponse.coverage:type_name -> mobula.v1.Coverage
-	31, // 47: mobula.v1.NodeUsage.workers:type_name -> mobula.v1.WorkerUsage
-	1,  // 48: mobula.v1.ActivityService.GetProgress:input_type -> mobula.v1.GetProgressRequest
-	7,  // 49: mobula.v1.ActivityService.GetWaiting:input_type -> mobula.v1.GetWaitingRequest
-	20, // 50: mobula.v1.ActivityService.GetTaskStream:input_type -> mobula.v1.GetTaskStreamRequest
-	24, // 51: mobula.v1.ActivityService.GetTask:input_type -> mobula.v1.GetTaskRequest
-	28, // 52: mobula.v1.ActivityService.GetUsage:input_type -> mobula.v1.GetUsageRequest
-	16, // 53: mobula.v1.ActivityService.GetWaitGraph:input_type -> mobula.v1.GetWaitGraphRequest
-	2,  // 54: mobula.v1.ActivityService.GetProgress:output_type -> mobula.v1.GetProgressResponse
-	8,  // 55: mobula.v1.ActivityService.GetWaiting:output_type -> mobula.v1.GetWaitingResponse
-	21, // 56: mobula.v1.ActivityService.GetTaskStream:output_type -> mobula.v1.GetTaskStreamResponse
-	25, // 57: mobula.v1.ActivityService.GetTask:output_type -> mobula.v1.GetTaskResponse
-	29, // 58: mobula.v1.ActivityService.GetUsage:output_type -> mobula.v1.GetUsageResponse
-	17, // 59: mobula.v1.ActivityService.GetWaitGraph:output_type -> mobula.v1.GetWaitGraphResponse
-	54, // [54:60] is the sub-list for method output_type
-	48, // [48:54] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	6,  // 5: mobula.v1.JobProgress.edges:type_name -> mobula.v1.FunctionEdge
+	7,  // 6: mobula.v1.JobProgress.failures:type_name -> mobula.v1.FailureGroup
+	42, // 7: mobula.v1.FunctionProgress.kind:type_name -> mobula.v1.TemplateKind
+	34, // 8: mobula.v1.FunctionProgress.failed_by_kind:type_name -> mobula.v1.FunctionProgress.FailedByKindEntry
+	35, // 9: mobula.v1.FunctionProgress.run_histogram:type_name -> mobula.v1.FunctionProgress.RunHistogramEntry
+	5,  // 10: mobula.v1.FunctionProgress.memory_overuse:type_name -> mobula.v1.Overuse
+	5,  // 11: mobula.v1.FunctionProgress.cpu_overuse:type_name -> mobula.v1.Overuse
+	43, // 12: mobula.v1.FailureGroup.error:type_name -> mobula.v1.ErrorValue
+	40, // 13: mobula.v1.GetWaitingRequest.scope:type_name -> mobula.v1.Scope
+	10, // 14: mobula.v1.GetWaitingResponse.groups:type_name -> mobula.v1.WaitingGroup
+	11, // 15: mobula.v1.GetWaitingResponse.demands:type_name -> mobula.v1.Demand
+	16, // 16: mobula.v1.GetWaitingResponse.deadlocks:type_name -> mobula.v1.Deadlock
+	41, // 17: mobula.v1.GetWaitingResponse.coverage:type_name -> mobula.v1.Coverage
+	12, // 18: mobula.v1.GetWaitingResponse.autoscaler:type_name -> mobula.v1.AutoscalerStatus
+	42, // 19: mobula.v1.WaitingGroup.kind:type_name -> mobula.v1.TemplateKind
+	44, // 20: mobula.v1.WaitingGroup.reason:type_name -> mobula.v1.WaitReason
+	36, // 21: mobula.v1.WaitingGroup.resources:type_name -> mobula.v1.WaitingGroup.ResourcesEntry
+	37, // 22: mobula.v1.Demand.resources:type_name -> mobula.v1.Demand.ResourcesEntry
+	38, // 23: mobula.v1.Demand.label_selector:type_name -> mobula.v1.Demand.LabelSelectorEntry
+	45, // 24: mobula.v1.Demand.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	11, // 25: mobula.v1.Demand.bundles:type_name -> mobula.v1.Demand
+	0,  // 26: mobula.v1.AutoscalerStatus.state:type_name -> mobula.v1.AutoscalerStatus.State
+	13, // 27: mobula.v1.AutoscalerStatus.groups:type_name -> mobula.v1.NodeGroupStatus
+	14, // 28: mobula.v1.AutoscalerStatus.demands:type_name -> mobula.v1.DemandOutlook
+	15, // 29: mobula.v1.AutoscalerStatus.actions:type_name -> mobula.v1.AutoscalerAction
+	39, // 30: mobula.v1.DemandOutlook.resources:type_name -> mobula.v1.DemandOutlook.ResourcesEntry
+	46, // 31: mobula.v1.Deadlock.cycle:type_name -> mobula.v1.ExplanationStep
+	19, // 32: mobula.v1.GetWaitGraphResponse.tasks:type_name -> mobula.v1.WaitingTask
+	20, // 33: mobula.v1.WaitingTask.conditions:type_name -> mobula.v1.WaitCondition
+	46, // 34: mobula.v1.WaitingTask.step:type_name -> mobula.v1.ExplanationStep
+	40, // 35: mobula.v1.GetTaskStreamRequest.scope:type_name -> mobula.v1.Scope
+	23, // 36: mobula.v1.GetTaskStreamResponse.lanes:type_name -> mobula.v1.TaskLane
+	41, // 37: mobula.v1.GetTaskStreamResponse.coverage:type_name -> mobula.v1.Coverage
+	24, // 38: mobula.v1.TaskLane.spans:type_name -> mobula.v1.TaskSpan
+	40, // 39: mobula.v1.GetTaskRequest.scope:type_name -> mobula.v1.Scope
+	47, // 40: mobula.v1.GetTaskResponse.task:type_name -> mobula.v1.TaskInfo
+	43, // 41: mobula.v1.GetTaskResponse.error:type_name -> mobula.v1.ErrorValue
+	27, // 42: mobula.v1.GetTaskResponse.failed_attempts:type_name -> mobula.v1.TaskAttempt
+	28, // 43: mobula.v1.GetTaskResponse.inputs:type_name -> mobula.v1.TaskArgument
+	28, // 44: mobula.v1.GetTaskResponse.consumers:type_name -> mobula.v1.TaskArgument
+	41, // 45: mobula.v1.GetTaskResponse.coverage:type_name -> mobula.v1.Coverage
+	40, // 46: mobula.v1.GetUsageRequest.scope:type_name -> mobula.v1.Scope
+	31, // 47: mobula.v1.GetUsageResponse.nodes:type_name -> mobula.v1.NodeUsage
+	41, // 48: mobula.v1.GetUsageResponse.coverage:type_name -> mobula.v1.Coverage
+	32, // 49: mobula.v1.NodeUsage.workers:type_name -> mobula.v1.WorkerUsage
+	33, // 50: mobula.v1.NodeUsage.gpu_devices:type_name -> mobula.v1.GPUUsage
+	48, // 51: mobula.v1.GPUUsage.holders:type_name -> mobula.v1.RunningWork
+	1,  // 52: mobula.v1.ActivityService.GetProgress:input_type -> mobula.v1.GetProgressRequest
+	8,  // 53: mobula.v1.ActivityService.GetWaiting:input_type -> mobula.v1.GetWaitingRequest
+	21, // 54: mobula.v1.ActivityService.GetTaskStream:input_type -> mobula.v1.GetTaskStreamRequest
+	25, // 55: mobula.v1.ActivityService.GetTask:input_type -> mobula.v1.GetTaskRequest
+	29, // 56: mobula.v1.ActivityService.GetUsage:input_type -> mobula.v1.GetUsageRequest
+	17, // 57: mobula.v1.ActivityService.GetWaitGraph:input_type -> mobula.v1.GetWaitGraphRequest
+	2,  // 58: mobula.v1.ActivityService.GetProgress:output_type -> mobula.v1.GetProgressResponse
+	9,  // 59: mobula.v1.ActivityService.GetWaiting:output_type -> mobula.v1.GetWaitingResponse
+	22, // 60: mobula.v1.ActivityService.GetTaskStream:output_type -> mobula.v1.GetTaskStreamResponse
+	26, // 61: mobula.v1.ActivityService.GetTask:output_type -> mobula.v1.GetTaskResponse
+	30, // 62: mobula.v1.ActivityService.GetUsage:output_type -> mobula.v1.GetUsageResponse
+	18, // 63: mobula.v1.ActivityService.GetWaitGraph:output_type -> mobula.v1.GetWaitGraphResponse
+	58, // [58:64] is the sub-list for method output_type
+	52, // [52:58] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_activity_proto_init() }
@@ -3321,14 +3527,14 @@ func file_mobula_v1_activity_proto_init() {
 	file_mobula_v1_state_proto_init()
 	file_mobula_v1_task_proto_init()
 	file_mobula_v1_value_proto_init()
-	file_mobula_v1_activity_proto_msgTypes[29].OneofWrappers = []any{}
+	file_mobula_v1_activity_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_activity_proto_rawDesc), len(file_mobula_v1_activity_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1604,6 +1604,8 @@ type Welcome struct {
 	Portable bool `protobuf:"varint,50,opt,name=portable,proto3" json:"portable,omitempty"`
 	// Whether the node applies Template.collects_items.
 	CollectsItems bool `protobuf:"varint,21,opt,name=collects_items,json=collectsItems,proto3" json:"collects_items,omitempty"`
+	// Whether the node applies or refuses Options.memory_limit. An older node would ignore it.
+	MemoryLimits  bool `protobuf:"varint,27,opt,name=memory_limits,json=memoryLimits,proto3" json:"memory_limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1818,6 +1820,13 @@ func (x *Welcome) GetPortable() bool {
 func (x *Welcome) GetCollectsItems() bool {
 	if x != nil {
 		return x.CollectsItems
+	}
+	return false
+}
+
+func (x *Welcome) GetMemoryLimits() bool {
+	if x != nil {
+		return x.MemoryLimits
 	}
 	return false
 }
@@ -7447,7 +7456,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\xc0\x06\n" +
+	"storeBytes\"\xe5\x06\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -7481,7 +7490,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"connection\x12\x16\n" +
 	"\x06adopts\x18< \x01(\bR\x06adopts\x12\x1a\n" +
 	"\bportable\x182 \x01(\bR\bportable\x12%\n" +
-	"\x0ecollects_items\x18\x15 \x01(\bR\rcollectsItems\"6\n" +
+	"\x0ecollects_items\x18\x15 \x01(\bR\rcollectsItems\x12#\n" +
+	"\rmemory_limits\x18\x1b \x01(\bR\fmemoryLimits\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
 	"\aGoodbye\x12\x16\n" +

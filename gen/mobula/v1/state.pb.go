@@ -1719,7 +1719,9 @@ type TaskInfo struct {
 	// The node to which it is or was last assigned, 16 bytes; empty if there is none.
 	NodeId []byte `protobuf:"bytes,25,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// Whether it is queued, and no live node has the resources or the labels that it needs.
-	Infeasible    bool `protobuf:"varint,26,opt,name=infeasible,proto3" json:"infeasible,omitempty"`
+	Infeasible bool `protobuf:"varint,26,opt,name=infeasible,proto3" json:"infeasible,omitempty"`
+	// What its last attempt has used. It is not set if that attempt was too short to be measured.
+	Use           *WorkUse `protobuf:"bytes,32,opt,name=use,proto3" json:"use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1936,6 +1938,142 @@ func (x *TaskInfo) GetInfeasible() bool {
 	return false
 }
 
+func (x *TaskInfo) GetUse() *WorkUse {
+	if x != nil {
+		return x.Use
+	}
+	return nil
+}
+
+// WorkUse is what a task or an actor has used. The node samples its process and that process's subprocesses.
+type WorkUse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The most private memory that a sample has found, in bytes. Objects in the store and mapped files do not count.
+	PeakMemoryBytes uint64 `protobuf:"varint,1,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"`
+	// The CPU time of all threads, in nanoseconds.
+	CpuNs int64 `protobuf:"varint,2,opt,name=cpu_ns,json=cpuNs,proto3" json:"cpu_ns,omitempty"`
+	// Whether other work ran in the same process at the same time. The memory is then that of the whole process, and the
+	// CPU time is an equal part of the process's.
+	Shared        bool `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkUse) Reset() {
+	*x = WorkUse{}
+	mi := &file_mobula_v1_state_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkUse) ProtoMessage() {}
+
+func (x *WorkUse) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_state_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkUse.ProtoReflect.Descriptor instead.
+func (*WorkUse) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *WorkUse) GetPeakMemoryBytes() uint64 {
+	if x != nil {
+		return x.PeakMemoryBytes
+	}
+	return 0
+}
+
+func (x *WorkUse) GetCpuNs() int64 {
+	if x != nil {
+		return x.CpuNs
+	}
+	return 0
+}
+
+func (x *WorkUse) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
+// RunningWork names a task or an actor that a worker has.
+type RunningWork struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The task's function, or the actor's class.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The task, 16 bytes; empty for an actor.
+	TaskId []byte `protobuf:"bytes,2,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// The actor, 16 bytes; empty for a task.
+	ActorId       []byte `protobuf:"bytes,3,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RunningWork) Reset() {
+	*x = RunningWork{}
+	mi := &file_mobula_v1_state_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RunningWork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RunningWork) ProtoMessage() {}
+
+func (x *RunningWork) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_state_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RunningWork.ProtoReflect.Descriptor instead.
+func (*RunningWork) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *RunningWork) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RunningWork) GetTaskId() []byte {
+	if x != nil {
+		return x.TaskId
+	}
+	return nil
+}
+
+func (x *RunningWork) GetActorId() []byte {
+	if x != nil {
+		return x.ActorId
+	}
+	return nil
+}
+
 // ListTasksRequest asks for tasks. Filters that are set must all match.
 type ListTasksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1976,7 +2114,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[13]
+	mi := &file_mobula_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2126,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[13]
+	mi := &file_mobula_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2139,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListTasksRequest) GetLimit() uint32 {
@@ -2130,7 +2268,7 @@ type ListTasksResponse struct {
 
 func (x *ListTasksResponse) Reset() {
 	*x = ListTasksResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[14]
+	mi := &file_mobula_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2280,7 @@ func (x *ListTasksResponse) String() string {
 func (*ListTasksResponse) ProtoMessage() {}
 
 func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[14]
+	mi := &file_mobula_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2293,7 @@ func (x *ListTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksResponse.ProtoReflect.Descriptor instead.
 func (*ListTasksResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListTasksResponse) GetTasks() []*TaskInfo {
@@ -2213,7 +2351,7 @@ type SummarizeTasksRequest struct {
 
 func (x *SummarizeTasksRequest) Reset() {
 	*x = SummarizeTasksRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[15]
+	mi := &file_mobula_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2225,7 +2363,7 @@ func (x *SummarizeTasksRequest) String() string {
 func (*SummarizeTasksRequest) ProtoMessage() {}
 
 func (x *SummarizeTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[15]
+	mi := &file_mobula_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2238,7 +2376,7 @@ func (x *SummarizeTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummarizeTasksRequest.ProtoReflect.Descriptor instead.
 func (*SummarizeTasksRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SummarizeTasksRequest) GetScope() Scope {
@@ -2272,7 +2410,7 @@ type TaskSummary struct {
 
 func (x *TaskSummary) Reset() {
 	*x = TaskSummary{}
-	mi := &file_mobula_v1_state_proto_msgTypes[16]
+	mi := &file_mobula_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2284,7 +2422,7 @@ func (x *TaskSummary) String() string {
 func (*TaskSummary) ProtoMessage() {}
 
 func (x *TaskSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[16]
+	mi := &file_mobula_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2297,7 +2435,7 @@ func (x *TaskSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSummary.ProtoReflect.Descriptor instead.
 func (*TaskSummary) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskSummary) GetFunction() string {
@@ -2345,7 +2483,7 @@ type SummarizeTasksResponse struct {
 
 func (x *SummarizeTasksResponse) Reset() {
 	*x = SummarizeTasksResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[17]
+	mi := &file_mobula_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2357,7 +2495,7 @@ func (x *SummarizeTasksResponse) String() string {
 func (*SummarizeTasksResponse) ProtoMessage() {}
 
 func (x *SummarizeTasksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[17]
+	mi := &file_mobula_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2370,7 +2508,7 @@ func (x *SummarizeTasksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummarizeTasksResponse.ProtoReflect.Descriptor instead.
 func (*SummarizeTasksResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SummarizeTasksResponse) GetRows() []*TaskSummary {
@@ -2419,14 +2557,16 @@ type ActorInfo struct {
 	// The placement group in which it runs, 16 bytes; empty for none.
 	PlacementGroupId []byte `protobuf:"bytes,7,opt,name=placement_group_id,json=placementGroupId,proto3" json:"placement_group_id,omitempty"`
 	// Its runtime environment, JSON; empty if it uses the job's environment.
-	RuntimeEnv    string `protobuf:"bytes,8,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
+	RuntimeEnv string `protobuf:"bytes,8,opt,name=runtime_env,json=runtimeEnv,proto3" json:"runtime_env,omitempty"`
+	// What its incarnations on its present node have used. It is not set until the actor has been measured.
+	Use           *WorkUse `protobuf:"bytes,14,opt,name=use,proto3" json:"use,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ActorInfo) Reset() {
 	*x = ActorInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[18]
+	mi := &file_mobula_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2578,7 @@ func (x *ActorInfo) String() string {
 func (*ActorInfo) ProtoMessage() {}
 
 func (x *ActorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[18]
+	mi := &file_mobula_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2591,7 @@ func (x *ActorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorInfo.ProtoReflect.Descriptor instead.
 func (*ActorInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ActorInfo) GetRecord() *ActorRecord {
@@ -2510,6 +2650,13 @@ func (x *ActorInfo) GetRuntimeEnv() string {
 	return ""
 }
 
+func (x *ActorInfo) GetUse() *WorkUse {
+	if x != nil {
+		return x.Use
+	}
+	return nil
+}
+
 // ListActorsRequest asks for actors. Filters that are set must all match.
 type ListActorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2537,7 +2684,7 @@ type ListActorsRequest struct {
 
 func (x *ListActorsRequest) Reset() {
 	*x = ListActorsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[19]
+	mi := &file_mobula_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +2696,7 @@ func (x *ListActorsRequest) String() string {
 func (*ListActorsRequest) ProtoMessage() {}
 
 func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[19]
+	mi := &file_mobula_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +2709,7 @@ func (x *ListActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsRequest.ProtoReflect.Descriptor instead.
 func (*ListActorsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListActorsRequest) GetLimit() uint32 {
@@ -2645,7 +2792,7 @@ type ListActorsResponse struct {
 
 func (x *ListActorsResponse) Reset() {
 	*x = ListActorsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[20]
+	mi := &file_mobula_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2804,7 @@ func (x *ListActorsResponse) String() string {
 func (*ListActorsResponse) ProtoMessage() {}
 
 func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[20]
+	mi := &file_mobula_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2817,7 @@ func (x *ListActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListActorsResponse.ProtoReflect.Descriptor instead.
 func (*ListActorsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListActorsResponse) GetActors() []*ActorInfo {
@@ -2718,7 +2865,7 @@ type ObjectHolder struct {
 
 func (x *ObjectHolder) Reset() {
 	*x = ObjectHolder{}
-	mi := &file_mobula_v1_state_proto_msgTypes[21]
+	mi := &file_mobula_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +2877,7 @@ func (x *ObjectHolder) String() string {
 func (*ObjectHolder) ProtoMessage() {}
 
 func (x *ObjectHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[21]
+	mi := &file_mobula_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +2890,7 @@ func (x *ObjectHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectHolder.ProtoReflect.Descriptor instead.
 func (*ObjectHolder) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ObjectHolder) GetPid() int32 {
@@ -2809,7 +2956,7 @@ type ObjectInfo struct {
 
 func (x *ObjectInfo) Reset() {
 	*x = ObjectInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[22]
+	mi := &file_mobula_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2821,7 +2968,7 @@ func (x *ObjectInfo) String() string {
 func (*ObjectInfo) ProtoMessage() {}
 
 func (x *ObjectInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[22]
+	mi := &file_mobula_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2834,7 +2981,7 @@ func (x *ObjectInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectInfo.ProtoReflect.Descriptor instead.
 func (*ObjectInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ObjectInfo) GetObjectId() []byte {
@@ -2953,7 +3100,7 @@ type ListObjectsRequest struct {
 
 func (x *ListObjectsRequest) Reset() {
 	*x = ListObjectsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[23]
+	mi := &file_mobula_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2965,7 +3112,7 @@ func (x *ListObjectsRequest) String() string {
 func (*ListObjectsRequest) ProtoMessage() {}
 
 func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[23]
+	mi := &file_mobula_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2978,7 +3125,7 @@ func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ListObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListObjectsRequest) GetLimit() uint32 {
@@ -3054,7 +3201,7 @@ type ListObjectsResponse struct {
 
 func (x *ListObjectsResponse) Reset() {
 	*x = ListObjectsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[24]
+	mi := &file_mobula_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3213,7 @@ func (x *ListObjectsResponse) String() string {
 func (*ListObjectsResponse) ProtoMessage() {}
 
 func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[24]
+	mi := &file_mobula_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3226,7 @@ func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsResponse.ProtoReflect.Descriptor instead.
 func (*ListObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListObjectsResponse) GetObjects() []*ObjectInfo {
@@ -3127,7 +3274,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[25]
+	mi := &file_mobula_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3139,7 +3286,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[25]
+	mi := &file_mobula_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3152,7 +3299,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListNodesRequest) GetLimit() uint32 {
@@ -3200,7 +3347,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[26]
+	mi := &file_mobula_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3212,7 +3359,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[26]
+	mi := &file_mobula_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3225,7 +3372,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -3277,7 +3424,7 @@ type JobInfo struct {
 
 func (x *JobInfo) Reset() {
 	*x = JobInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[27]
+	mi := &file_mobula_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3289,7 +3436,7 @@ func (x *JobInfo) String() string {
 func (*JobInfo) ProtoMessage() {}
 
 func (x *JobInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[27]
+	mi := &file_mobula_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3302,7 +3449,7 @@ func (x *JobInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobInfo.ProtoReflect.Descriptor instead.
 func (*JobInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JobInfo) GetRecord() *JobRecord {
@@ -3368,7 +3515,7 @@ type ListJobsRequest struct {
 
 func (x *ListJobsRequest) Reset() {
 	*x = ListJobsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[28]
+	mi := &file_mobula_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3527,7 @@ func (x *ListJobsRequest) String() string {
 func (*ListJobsRequest) ProtoMessage() {}
 
 func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[28]
+	mi := &file_mobula_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3540,7 @@ func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
 func (*ListJobsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListJobsRequest) GetLimit() uint32 {
@@ -3457,7 +3604,7 @@ type ListJobsResponse struct {
 
 func (x *ListJobsResponse) Reset() {
 	*x = ListJobsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[29]
+	mi := &file_mobula_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3469,7 +3616,7 @@ func (x *ListJobsResponse) String() string {
 func (*ListJobsResponse) ProtoMessage() {}
 
 func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[29]
+	mi := &file_mobula_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3482,7 +3629,7 @@ func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
 func (*ListJobsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListJobsResponse) GetJobs() []*JobInfo {
@@ -3548,14 +3695,16 @@ type WorkerInfo struct {
 	// The kind of exit.
 	ExitType ExitType `protobuf:"varint,12,opt,name=exit_type,json=exitType,proto3,enum=mobula.v1.ExitType" json:"exit_type,omitempty"`
 	// Its node, 16 bytes.
-	NodeId        []byte `protobuf:"bytes,13,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeId []byte `protobuf:"bytes,13,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The first five actors and running tasks that it has. Calls of actors are left out.
+	Running       []*RunningWork `protobuf:"bytes,14,rep,name=running,proto3" json:"running,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkerInfo) Reset() {
 	*x = WorkerInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[30]
+	mi := &file_mobula_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3567,7 +3716,7 @@ func (x *WorkerInfo) String() string {
 func (*WorkerInfo) ProtoMessage() {}
 
 func (x *WorkerInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[30]
+	mi := &file_mobula_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3580,7 +3729,7 @@ func (x *WorkerInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerInfo.ProtoReflect.Descriptor instead.
 func (*WorkerInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WorkerInfo) GetWorkerId() []byte {
@@ -3674,6 +3823,13 @@ func (x *WorkerInfo) GetNodeId() []byte {
 	return nil
 }
 
+func (x *WorkerInfo) GetRunning() []*RunningWork {
+	if x != nil {
+		return x.Running
+	}
+	return nil
+}
+
 // ListWorkersRequest asks for workers. Filters that are set must all match.
 type ListWorkersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3695,7 +3851,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[31]
+	mi := &file_mobula_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3707,7 +3863,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[31]
+	mi := &file_mobula_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3720,7 +3876,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListWorkersRequest) GetLimit() uint32 {
@@ -3782,7 +3938,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[32]
+	mi := &file_mobula_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3794,7 +3950,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[32]
+	mi := &file_mobula_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3807,7 +3963,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*WorkerInfo {
@@ -3855,7 +4011,7 @@ type PlacementGroupRow struct {
 
 func (x *PlacementGroupRow) Reset() {
 	*x = PlacementGroupRow{}
-	mi := &file_mobula_v1_state_proto_msgTypes[33]
+	mi := &file_mobula_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3867,7 +4023,7 @@ func (x *PlacementGroupRow) String() string {
 func (*PlacementGroupRow) ProtoMessage() {}
 
 func (x *PlacementGroupRow) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[33]
+	mi := &file_mobula_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3880,7 +4036,7 @@ func (x *PlacementGroupRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupRow.ProtoReflect.Descriptor instead.
 func (*PlacementGroupRow) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PlacementGroupRow) GetInfo() *PlacementGroupInfo {
@@ -3932,7 +4088,7 @@ type ListPlacementGroupsRequest struct {
 
 func (x *ListPlacementGroupsRequest) Reset() {
 	*x = ListPlacementGroupsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[34]
+	mi := &file_mobula_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4100,7 @@ func (x *ListPlacementGroupsRequest) String() string {
 func (*ListPlacementGroupsRequest) ProtoMessage() {}
 
 func (x *ListPlacementGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[34]
+	mi := &file_mobula_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4113,7 @@ func (x *ListPlacementGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListPlacementGroupsRequest) GetLimit() uint32 {
@@ -4019,7 +4175,7 @@ type ListPlacementGroupsResponse struct {
 
 func (x *ListPlacementGroupsResponse) Reset() {
 	*x = ListPlacementGroupsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[35]
+	mi := &file_mobula_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4031,7 +4187,7 @@ func (x *ListPlacementGroupsResponse) String() string {
 func (*ListPlacementGroupsResponse) ProtoMessage() {}
 
 func (x *ListPlacementGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[35]
+	mi := &file_mobula_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4044,7 +4200,7 @@ func (x *ListPlacementGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListPlacementGroupsResponse) GetGroups() []*PlacementGroupRow {
@@ -4099,7 +4255,7 @@ type RuntimeEnvInfo struct {
 
 func (x *RuntimeEnvInfo) Reset() {
 	*x = RuntimeEnvInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[36]
+	mi := &file_mobula_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4111,7 +4267,7 @@ func (x *RuntimeEnvInfo) String() string {
 func (*RuntimeEnvInfo) ProtoMessage() {}
 
 func (x *RuntimeEnvInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[36]
+	mi := &file_mobula_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4124,7 +4280,7 @@ func (x *RuntimeEnvInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuntimeEnvInfo.ProtoReflect.Descriptor instead.
 func (*RuntimeEnvInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RuntimeEnvInfo) GetJobId() []byte {
@@ -4189,7 +4345,7 @@ type ListRuntimeEnvsRequest struct {
 
 func (x *ListRuntimeEnvsRequest) Reset() {
 	*x = ListRuntimeEnvsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[37]
+	mi := &file_mobula_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4357,7 @@ func (x *ListRuntimeEnvsRequest) String() string {
 func (*ListRuntimeEnvsRequest) ProtoMessage() {}
 
 func (x *ListRuntimeEnvsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[37]
+	mi := &file_mobula_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4370,7 @@ func (x *ListRuntimeEnvsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRuntimeEnvsRequest.ProtoReflect.Descriptor instead.
 func (*ListRuntimeEnvsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ListRuntimeEnvsRequest) GetLimit() uint32 {
@@ -4246,7 +4402,7 @@ type ListRuntimeEnvsResponse struct {
 
 func (x *ListRuntimeEnvsResponse) Reset() {
 	*x = ListRuntimeEnvsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[38]
+	mi := &file_mobula_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4258,7 +4414,7 @@ func (x *ListRuntimeEnvsResponse) String() string {
 func (*ListRuntimeEnvsResponse) ProtoMessage() {}
 
 func (x *ListRuntimeEnvsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[38]
+	mi := &file_mobula_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4271,7 +4427,7 @@ func (x *ListRuntimeEnvsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRuntimeEnvsResponse.ProtoReflect.Descriptor instead.
 func (*ListRuntimeEnvsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ListRuntimeEnvsResponse) GetRuntimeEnvs() []*RuntimeEnvInfo {
@@ -4322,7 +4478,7 @@ type EventInfo struct {
 
 func (x *EventInfo) Reset() {
 	*x = EventInfo{}
-	mi := &file_mobula_v1_state_proto_msgTypes[39]
+	mi := &file_mobula_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4334,7 +4490,7 @@ func (x *EventInfo) String() string {
 func (*EventInfo) ProtoMessage() {}
 
 func (x *EventInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[39]
+	mi := &file_mobula_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4347,7 +4503,7 @@ func (x *EventInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventInfo.ProtoReflect.Descriptor instead.
 func (*EventInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *EventInfo) GetUnixNs() int64 {
@@ -4433,7 +4589,7 @@ type ListEventsRequest struct {
 
 func (x *ListEventsRequest) Reset() {
 	*x = ListEventsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[40]
+	mi := &file_mobula_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4445,7 +4601,7 @@ func (x *ListEventsRequest) String() string {
 func (*ListEventsRequest) ProtoMessage() {}
 
 func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[40]
+	mi := &file_mobula_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4458,7 +4614,7 @@ func (x *ListEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsRequest.ProtoReflect.Descriptor instead.
 func (*ListEventsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListEventsRequest) GetLimit() uint32 {
@@ -4511,7 +4667,7 @@ type ListEventsResponse struct {
 
 func (x *ListEventsResponse) Reset() {
 	*x = ListEventsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[41]
+	mi := &file_mobula_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4523,7 +4679,7 @@ func (x *ListEventsResponse) String() string {
 func (*ListEventsResponse) ProtoMessage() {}
 
 func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[41]
+	mi := &file_mobula_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4536,7 +4692,7 @@ func (x *ListEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEventsResponse.ProtoReflect.Descriptor instead.
 func (*ListEventsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListEventsResponse) GetEvents() []*EventInfo {
@@ -4581,7 +4737,7 @@ type LogFile struct {
 
 func (x *LogFile) Reset() {
 	*x = LogFile{}
-	mi := &file_mobula_v1_state_proto_msgTypes[42]
+	mi := &file_mobula_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4593,7 +4749,7 @@ func (x *LogFile) String() string {
 func (*LogFile) ProtoMessage() {}
 
 func (x *LogFile) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[42]
+	mi := &file_mobula_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4606,7 +4762,7 @@ func (x *LogFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogFile.ProtoReflect.Descriptor instead.
 func (*LogFile) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LogFile) GetName() string {
@@ -4666,7 +4822,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[43]
+	mi := &file_mobula_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4834,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[43]
+	mi := &file_mobula_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4847,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListLogsRequest) GetGlob() string {
@@ -4728,7 +4884,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[44]
+	mi := &file_mobula_v1_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4740,7 +4896,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[44]
+	mi := &file_mobula_v1_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4753,7 +4909,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListLogsResponse) GetFiles() []*LogFile {
@@ -4803,7 +4959,7 @@ type ReadLogRequest struct {
 
 func (x *ReadLogRequest) Reset() {
 	*x = ReadLogRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[45]
+	mi := &file_mobula_v1_state_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4815,7 +4971,7 @@ func (x *ReadLogRequest) String() string {
 func (*ReadLogRequest) ProtoMessage() {}
 
 func (x *ReadLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[45]
+	mi := &file_mobula_v1_state_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4828,7 +4984,7 @@ func (x *ReadLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLogRequest.ProtoReflect.Descriptor instead.
 func (*ReadLogRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReadLogRequest) GetName() string {
@@ -4934,7 +5090,7 @@ type ReadLogResponse struct {
 
 func (x *ReadLogResponse) Reset() {
 	*x = ReadLogResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[46]
+	mi := &file_mobula_v1_state_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4946,7 +5102,7 @@ func (x *ReadLogResponse) String() string {
 func (*ReadLogResponse) ProtoMessage() {}
 
 func (x *ReadLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[46]
+	mi := &file_mobula_v1_state_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4959,7 +5115,7 @@ func (x *ReadLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLogResponse.ProtoReflect.Descriptor instead.
 func (*ReadLogResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ReadLogResponse) GetName() string {
@@ -5033,7 +5189,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[47]
+	mi := &file_mobula_v1_state_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5201,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[47]
+	mi := &file_mobula_v1_state_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5214,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ExplainRequest) GetId() []byte {
@@ -5095,7 +5251,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[48]
+	mi := &file_mobula_v1_state_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5263,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[48]
+	mi := &file_mobula_v1_state_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5276,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ExplainResponse) GetText() string {
@@ -5160,7 +5316,7 @@ type ExplanationStep struct {
 
 func (x *ExplanationStep) Reset() {
 	*x = ExplanationStep{}
-	mi := &file_mobula_v1_state_proto_msgTypes[49]
+	mi := &file_mobula_v1_state_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5172,7 +5328,7 @@ func (x *ExplanationStep) String() string {
 func (*ExplanationStep) ProtoMessage() {}
 
 func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[49]
+	mi := &file_mobula_v1_state_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5185,7 +5341,7 @@ func (x *ExplanationStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplanationStep.ProtoReflect.Descriptor instead.
 func (*ExplanationStep) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ExplanationStep) GetDepth() uint32 {
@@ -5252,7 +5408,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[50]
+	mi := &file_mobula_v1_state_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5264,7 +5420,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[50]
+	mi := &file_mobula_v1_state_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5277,7 +5433,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainRequest) GetNodeId() []byte {
@@ -5312,7 +5468,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[51]
+	mi := &file_mobula_v1_state_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5324,7 +5480,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[51]
+	mi := &file_mobula_v1_state_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5337,7 +5493,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DrainResponse) GetHeld() []string {
@@ -5358,7 +5514,7 @@ type ShutdownRequest struct {
 
 func (x *ShutdownRequest) Reset() {
 	*x = ShutdownRequest{}
-	mi := &file_mobula_v1_state_proto_msgTypes[52]
+	mi := &file_mobula_v1_state_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5370,7 +5526,7 @@ func (x *ShutdownRequest) String() string {
 func (*ShutdownRequest) ProtoMessage() {}
 
 func (x *ShutdownRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[52]
+	mi := &file_mobula_v1_state_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5383,7 +5539,7 @@ func (x *ShutdownRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShutdownRequest.ProtoReflect.Descriptor instead.
 func (*ShutdownRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ShutdownRequest) GetReason() string {
@@ -5404,7 +5560,7 @@ type ShutdownResponse struct {
 
 func (x *ShutdownResponse) Reset() {
 	*x = ShutdownResponse{}
-	mi := &file_mobula_v1_state_proto_msgTypes[53]
+	mi := &file_mobula_v1_state_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5416,7 +5572,7 @@ func (x *ShutdownResponse) String() string {
 func (*ShutdownResponse) ProtoMessage() {}
 
 func (x *ShutdownResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_state_proto_msgTypes[53]
+	mi := &file_mobula_v1_state_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5429,7 +5585,7 @@ func (x *ShutdownResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShutdownResponse.ProtoReflect.Descriptor instead.
 func (*ShutdownResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_state_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_state_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ShutdownResponse) GetPid() int32 {
@@ -5519,7 +5675,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\fR\tclusterId\"\x11\n" +
 	"\x0fGetClockRequest\"+\n" +
 	"\x10GetClockResponse\x12\x17\n" +
-	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\xa6\b\n" +
+	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\xcc\b\n" +
 	"\bTaskInfo\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x1a\n" +
@@ -5551,13 +5707,22 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\anode_id\x18\x19 \x01(\fR\x06nodeId\x12\x1e\n" +
 	"\n" +
 	"infeasible\x18\x1a \x01(\bR\n" +
-	"infeasible\x1a9\n" +
+	"infeasible\x12$\n" +
+	"\x03use\x18  \x01(\v2\x12.mobula.v1.WorkUseR\x03use\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xf4\x03\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"d\n" +
+	"\aWorkUse\x12*\n" +
+	"\x11peak_memory_bytes\x18\x01 \x01(\x04R\x0fpeakMemoryBytes\x12\x15\n" +
+	"\x06cpu_ns\x18\x02 \x01(\x03R\x05cpuNs\x12\x16\n" +
+	"\x06shared\x18\x03 \x01(\bR\x06shared\"U\n" +
+	"\vRunningWork\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
+	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x19\n" +
+	"\bactor_id\x18\x03 \x01(\fR\aactorId\"\xf4\x03\n" +
 	"\x10ListTasksRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12*\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x14.mobula.v1.TaskStateR\x05state\x12\x15\n" +
@@ -5599,7 +5764,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12/\n" +
 	"\bcoverage\x18\x03 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12\x1f\n" +
 	"\vby_executor\x18\x14 \x01(\bR\n" +
-	"byExecutor\"\xe7\x03\n" +
+	"byExecutor\"\x8d\x04\n" +
 	"\tActorInfo\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.mobula.v1.ActorRecordR\x06record\x12#\n" +
 	"\rwaiting_calls\x18\x02 \x01(\x04R\fwaitingCalls\x12#\n" +
@@ -5609,7 +5774,8 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\tresources\x18\x06 \x03(\v2#.mobula.v1.ActorInfo.ResourcesEntryR\tresources\x12,\n" +
 	"\x12placement_group_id\x18\a \x01(\fR\x10placementGroupId\x12\x1f\n" +
 	"\vruntime_env\x18\b \x01(\tR\n" +
-	"runtimeEnv\x1a9\n" +
+	"runtimeEnv\x12$\n" +
+	"\x03use\x18\x0e \x01(\v2\x12.mobula.v1.WorkUseR\x03use\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -5703,7 +5869,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x03 \x01(\fR\rnextPageToken\x12/\n" +
 	"\bcoverage\x18\x04 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12\x16\n" +
 	"\x06hidden\x18\n" +
-	" \x01(\x04R\x06hidden\"\xbe\x03\n" +
+	" \x01(\x04R\x06hidden\"\xf0\x03\n" +
 	"\n" +
 	"WorkerInfo\x12\x1b\n" +
 	"\tworker_id\x18\x01 \x01(\fR\bworkerId\x12\x15\n" +
@@ -5719,7 +5885,8 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\x03R\vendedUnixNs\x12\x12\n" +
 	"\x04exit\x18\v \x01(\tR\x04exit\x120\n" +
 	"\texit_type\x18\f \x01(\x0e2\x13.mobula.v1.ExitTypeR\bexitType\x12\x17\n" +
-	"\anode_id\x18\r \x01(\fR\x06nodeId\"\xd3\x01\n" +
+	"\anode_id\x18\r \x01(\fR\x06nodeId\x120\n" +
+	"\arunning\x18\x0e \x03(\v2\x16.mobula.v1.RunningWorkR\arunning\"\xd3\x01\n" +
 	"\x12ListWorkersRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.mobula.v1.WorkerStateR\x05state\x12\x15\n" +
@@ -5964,7 +6131,7 @@ func file_mobula_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_mobula_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_mobula_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_mobula_v1_state_proto_goTypes = []any{
 	(Scope)(0),                          // 0: mobula.v1.Scope
 	(TaskState)(0),                      // 1: mobula.v1.TaskState
@@ -5990,66 +6157,68 @@ var file_mobula_v1_state_proto_goTypes = []any{
 	(*GetClockRequest)(nil),             // 21: mobula.v1.GetClockRequest
 	(*GetClockResponse)(nil),            // 22: mobula.v1.GetClockResponse
 	(*TaskInfo)(nil),                    // 23: mobula.v1.TaskInfo
-	(*ListTasksRequest)(nil),            // 24: mobula.v1.ListTasksRequest
-	(*ListTasksResponse)(nil),           // 25: mobula.v1.ListTasksResponse
-	(*SummarizeTasksRequest)(nil),       // 26: mobula.v1.SummarizeTasksRequest
-	(*TaskSummary)(nil),                 // 27: mobula.v1.TaskSummary
-	(*SummarizeTasksResponse)(nil),      // 28: mobula.v1.SummarizeTasksResponse
-	(*ActorInfo)(nil),                   // 29: mobula.v1.ActorInfo
-	(*ListActorsRequest)(nil),           // 30: mobula.v1.ListActorsRequest
-	(*ListActorsResponse)(nil),          // 31: mobula.v1.ListActorsResponse
-	(*ObjectHolder)(nil),                // 32: mobula.v1.ObjectHolder
-	(*ObjectInfo)(nil),                  // 33: mobula.v1.ObjectInfo
-	(*ListObjectsRequest)(nil),          // 34: mobula.v1.ListObjectsRequest
-	(*ListObjectsResponse)(nil),         // 35: mobula.v1.ListObjectsResponse
-	(*ListNodesRequest)(nil),            // 36: mobula.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),           // 37: mobula.v1.ListNodesResponse
-	(*JobInfo)(nil),                     // 38: mobula.v1.JobInfo
-	(*ListJobsRequest)(nil),             // 39: mobula.v1.ListJobsRequest
-	(*ListJobsResponse)(nil),            // 40: mobula.v1.ListJobsResponse
-	(*WorkerInfo)(nil),                  // 41: mobula.v1.WorkerInfo
-	(*ListWorkersRequest)(nil),          // 42: mobula.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),         // 43: mobula.v1.ListWorkersResponse
-	(*PlacementGroupRow)(nil),           // 44: mobula.v1.PlacementGroupRow
-	(*ListPlacementGroupsRequest)(nil),  // 45: mobula.v1.ListPlacementGroupsRequest
-	(*ListPlacementGroupsResponse)(nil), // 46: mobula.v1.ListPlacementGroupsResponse
-	(*RuntimeEnvInfo)(nil),              // 47: mobula.v1.RuntimeEnvInfo
-	(*ListRuntimeEnvsRequest)(nil),      // 48: mobula.v1.ListRuntimeEnvsRequest
-	(*ListRuntimeEnvsResponse)(nil),     // 49: mobula.v1.ListRuntimeEnvsResponse
-	(*EventInfo)(nil),                   // 50: mobula.v1.EventInfo
-	(*ListEventsRequest)(nil),           // 51: mobula.v1.ListEventsRequest
-	(*ListEventsResponse)(nil),          // 52: mobula.v1.ListEventsResponse
-	(*LogFile)(nil),                     // 53: mobula.v1.LogFile
-	(*ListLogsRequest)(nil),             // 54: mobula.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),            // 55: mobula.v1.ListLogsResponse
-	(*ReadLogRequest)(nil),              // 56: mobula.v1.ReadLogRequest
-	(*ReadLogResponse)(nil),             // 57: mobula.v1.ReadLogResponse
-	(*ExplainRequest)(nil),              // 58: mobula.v1.ExplainRequest
-	(*ExplainResponse)(nil),             // 59: mobula.v1.ExplainResponse
-	(*ExplanationStep)(nil),             // 60: mobula.v1.ExplanationStep
-	(*DrainRequest)(nil),                // 61: mobula.v1.DrainRequest
-	(*DrainResponse)(nil),               // 62: mobula.v1.DrainResponse
-	(*ShutdownRequest)(nil),             // 63: mobula.v1.ShutdownRequest
-	(*ShutdownResponse)(nil),            // 64: mobula.v1.ShutdownResponse
-	nil,                                 // 65: mobula.v1.TaskInfo.LabelsEntry
-	nil,                                 // 66: mobula.v1.TaskInfo.ResourcesEntry
-	nil,                                 // 67: mobula.v1.ActorInfo.LabelsEntry
-	nil,                                 // 68: mobula.v1.ActorInfo.ResourcesEntry
-	(*NodeRecord)(nil),                  // 69: mobula.v1.NodeRecord
-	(TemplateKind)(0),                   // 70: mobula.v1.TemplateKind
-	(ErrorKind)(0),                      // 71: mobula.v1.ErrorKind
-	(Language)(0),                       // 72: mobula.v1.Language
-	(*ActorRecord)(nil),                 // 73: mobula.v1.ActorRecord
-	(ActorStatus)(0),                    // 74: mobula.v1.ActorStatus
-	(*JobRecord)(nil),                   // 75: mobula.v1.JobRecord
-	(JobStatus)(0),                      // 76: mobula.v1.JobStatus
-	(Isolation)(0),                      // 77: mobula.v1.Isolation
-	(*PlacementGroupInfo)(nil),          // 78: mobula.v1.PlacementGroupInfo
-	(PlacementGroupInfo_State)(0),       // 79: mobula.v1.PlacementGroupInfo.State
+	(*WorkUse)(nil),                     // 24: mobula.v1.WorkUse
+	(*RunningWork)(nil),                 // 25: mobula.v1.RunningWork
+	(*ListTasksRequest)(nil),            // 26: mobula.v1.ListTasksRequest
+	(*ListTasksResponse)(nil),           // 27: mobula.v1.ListTasksResponse
+	(*SummarizeTasksRequest)(nil),       // 28: mobula.v1.SummarizeTasksRequest
+	(*TaskSummary)(nil),                 // 29: mobula.v1.TaskSummary
+	(*SummarizeTasksResponse)(nil),      // 30: mobula.v1.SummarizeTasksResponse
+	(*ActorInfo)(nil),                   // 31: mobula.v1.ActorInfo
+	(*ListActorsRequest)(nil),           // 32: mobula.v1.ListActorsRequest
+	(*ListActorsResponse)(nil),          // 33: mobula.v1.ListActorsResponse
+	(*ObjectHolder)(nil),                // 34: mobula.v1.ObjectHolder
+	(*ObjectInfo)(nil),                  // 35: mobula.v1.ObjectInfo
+	(*ListObjectsRequest)(nil),          // 36: mobula.v1.ListObjectsRequest
+	(*ListObjectsResponse)(nil),         // 37: mobula.v1.ListObjectsResponse
+	(*ListNodesRequest)(nil),            // 38: mobula.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),           // 39: mobula.v1.ListNodesResponse
+	(*JobInfo)(nil),                     // 40: mobula.v1.JobInfo
+	(*ListJobsRequest)(nil),             // 41: mobula.v1.ListJobsRequest
+	(*ListJobsResponse)(nil),            // 42: mobula.v1.ListJobsResponse
+	(*WorkerInfo)(nil),                  // 43: mobula.v1.WorkerInfo
+	(*ListWorkersRequest)(nil),          // 44: mobula.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),         // 45: mobula.v1.ListWorkersResponse
+	(*PlacementGroupRow)(nil),           // 46: mobula.v1.PlacementGroupRow
+	(*ListPlacementGroupsRequest)(nil),  // 47: mobula.v1.ListPlacementGroupsRequest
+	(*ListPlacementGroupsResponse)(nil), // 48: mobula.v1.ListPlacementGroupsResponse
+	(*RuntimeEnvInfo)(nil),              // 49: mobula.v1.RuntimeEnvInfo
+	(*ListRuntimeEnvsRequest)(nil),      // 50: mobula.v1.ListRuntimeEnvsRequest
+	(*ListRuntimeEnvsResponse)(nil),     // 51: mobula.v1.ListRuntimeEnvsResponse
+	(*EventInfo)(nil),                   // 52: mobula.v1.EventInfo
+	(*ListEventsRequest)(nil),           // 53: mobula.v1.ListEventsRequest
+	(*ListEventsResponse)(nil),          // 54: mobula.v1.ListEventsResponse
+	(*LogFile)(nil),                     // 55: mobula.v1.LogFile
+	(*ListLogsRequest)(nil),             // 56: mobula.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),            // 57: mobula.v1.ListLogsResponse
+	(*ReadLogRequest)(nil),              // 58: mobula.v1.ReadLogRequest
+	(*ReadLogResponse)(nil),             // 59: mobula.v1.ReadLogResponse
+	(*ExplainRequest)(nil),              // 60: mobula.v1.ExplainRequest
+	(*ExplainResponse)(nil),             // 61: mobula.v1.ExplainResponse
+	(*ExplanationStep)(nil),             // 62: mobula.v1.ExplanationStep
+	(*DrainRequest)(nil),                // 63: mobula.v1.DrainRequest
+	(*DrainResponse)(nil),               // 64: mobula.v1.DrainResponse
+	(*ShutdownRequest)(nil),             // 65: mobula.v1.ShutdownRequest
+	(*ShutdownResponse)(nil),            // 66: mobula.v1.ShutdownResponse
+	nil,                                 // 67: mobula.v1.TaskInfo.LabelsEntry
+	nil,                                 // 68: mobula.v1.TaskInfo.ResourcesEntry
+	nil,                                 // 69: mobula.v1.ActorInfo.LabelsEntry
+	nil,                                 // 70: mobula.v1.ActorInfo.ResourcesEntry
+	(*NodeRecord)(nil),                  // 71: mobula.v1.NodeRecord
+	(TemplateKind)(0),                   // 72: mobula.v1.TemplateKind
+	(ErrorKind)(0),                      // 73: mobula.v1.ErrorKind
+	(Language)(0),                       // 74: mobula.v1.Language
+	(*ActorRecord)(nil),                 // 75: mobula.v1.ActorRecord
+	(ActorStatus)(0),                    // 76: mobula.v1.ActorStatus
+	(*JobRecord)(nil),                   // 77: mobula.v1.JobRecord
+	(JobStatus)(0),                      // 78: mobula.v1.JobStatus
+	(Isolation)(0),                      // 79: mobula.v1.Isolation
+	(*PlacementGroupInfo)(nil),          // 80: mobula.v1.PlacementGroupInfo
+	(PlacementGroupInfo_State)(0),       // 81: mobula.v1.PlacementGroupInfo.State
 }
 var file_mobula_v1_state_proto_depIdxs = []int32{
 	12, // 0: mobula.v1.Coverage.missing:type_name -> mobula.v1.MissingNode
-	69, // 1: mobula.v1.NodeInfo.record:type_name -> mobula.v1.NodeRecord
+	71, // 1: mobula.v1.NodeInfo.record:type_name -> mobula.v1.NodeRecord
 	13, // 2: mobula.v1.NodeInfo.resources:type_name -> mobula.v1.ResourceUse
 	14, // 3: mobula.v1.NodeInfo.store:type_name -> mobula.v1.StoreUse
 	16, // 4: mobula.v1.NodeInfo.problems:type_name -> mobula.v1.NodeProblem
@@ -6057,112 +6226,115 @@ var file_mobula_v1_state_proto_depIdxs = []int32{
 	15, // 6: mobula.v1.GetStatusResponse.node:type_name -> mobula.v1.NodeInfo
 	17, // 7: mobula.v1.GetStatusResponse.tasks:type_name -> mobula.v1.TaskCounts
 	18, // 8: mobula.v1.GetStatusResponse.workers:type_name -> mobula.v1.WorkerCounts
-	70, // 9: mobula.v1.TaskInfo.kind:type_name -> mobula.v1.TemplateKind
+	72, // 9: mobula.v1.TaskInfo.kind:type_name -> mobula.v1.TemplateKind
 	1,  // 10: mobula.v1.TaskInfo.state:type_name -> mobula.v1.TaskState
-	65, // 11: mobula.v1.TaskInfo.labels:type_name -> mobula.v1.TaskInfo.LabelsEntry
-	71, // 12: mobula.v1.TaskInfo.error_kind:type_name -> mobula.v1.ErrorKind
-	72, // 13: mobula.v1.TaskInfo.language:type_name -> mobula.v1.Language
-	66, // 14: mobula.v1.TaskInfo.resources:type_name -> mobula.v1.TaskInfo.ResourcesEntry
-	1,  // 15: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
-	0,  // 16: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
-	23, // 17: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
-	11, // 18: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 19: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
-	70, // 20: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
-	1,  // 21: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
-	27, // 22: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
-	11, // 23: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	73, // 24: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
-	67, // 25: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
-	68, // 26: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
-	74, // 27: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
-	0,  // 28: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
-	29, // 29: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
-	11, // 30: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
-	2,  // 31: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
-	32, // 32: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
-	2,  // 33: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
-	0,  // 34: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
-	33, // 35: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
-	11, // 36: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 37: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
-	15, // 38: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
-	11, // 39: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
-	75, // 40: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
-	76, // 41: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
-	0,  // 42: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
-	38, // 43: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
-	11, // 44: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
-	3,  // 45: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
-	72, // 46: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
-	77, // 47: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
-	4,  // 48: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
-	3,  // 49: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
-	0,  // 50: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
-	41, // 51: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
-	11, // 52: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
-	78, // 53: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
-	79, // 54: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	0,  // 55: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
-	44, // 56: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
-	11, // 57: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
-	5,  // 58: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
-	0,  // 59: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
-	47, // 60: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
-	11, // 61: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
-	6,  // 62: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
-	7,  // 63: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
-	8,  // 64: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
-	0,  // 65: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
-	50, // 66: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
-	11, // 67: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 68: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
-	53, // 69: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
-	11, // 70: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
-	9,  // 71: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
-	0,  // 72: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
-	0,  // 73: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
-	60, // 74: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
-	10, // 75: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
-	19, // 76: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
-	21, // 77: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
-	24, // 78: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
-	26, // 79: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
-	30, // 80: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
-	34, // 81: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
-	36, // 82: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
-	39, // 83: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
-	42, // 84: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
-	45, // 85: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
-	48, // 86: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
-	51, // 87: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
-	54, // 88: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
-	56, // 89: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
-	58, // 90: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
-	61, // 91: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
-	63, // 92: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
-	20, // 93: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
-	22, // 94: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
-	25, // 95: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
-	28, // 96: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
-	31, // 97: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
-	35, // 98: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
-	37, // 99: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
-	40, // 100: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
-	43, // 101: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
-	46, // 102: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
-	49, // 103: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
-	52, // 104: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
-	55, // 105: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
-	57, // 106: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
-	59, // 107: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
-	62, // 108: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
-	64, // 109: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
-	93, // [93:110] is the sub-list for method output_type
-	76, // [76:93] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	67, // 11: mobula.v1.TaskInfo.labels:type_name -> mobula.v1.TaskInfo.LabelsEntry
+	73, // 12: mobula.v1.TaskInfo.error_kind:type_name -> mobula.v1.ErrorKind
+	74, // 13: mobula.v1.TaskInfo.language:type_name -> mobula.v1.Language
+	68, // 14: mobula.v1.TaskInfo.resources:type_name -> mobula.v1.TaskInfo.ResourcesEntry
+	24, // 15: mobula.v1.TaskInfo.use:type_name -> mobula.v1.WorkUse
+	1,  // 16: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
+	0,  // 17: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
+	23, // 18: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
+	11, // 19: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 20: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
+	72, // 21: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
+	1,  // 22: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
+	29, // 23: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
+	11, // 24: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	75, // 25: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
+	69, // 26: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
+	70, // 27: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
+	24, // 28: mobula.v1.ActorInfo.use:type_name -> mobula.v1.WorkUse
+	76, // 29: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
+	0,  // 30: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
+	31, // 31: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
+	11, // 32: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
+	2,  // 33: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
+	34, // 34: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
+	2,  // 35: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
+	0,  // 36: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
+	35, // 37: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
+	11, // 38: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 39: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
+	15, // 40: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
+	11, // 41: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
+	77, // 42: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
+	78, // 43: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
+	0,  // 44: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
+	40, // 45: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
+	11, // 46: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
+	3,  // 47: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
+	74, // 48: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
+	79, // 49: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
+	4,  // 50: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
+	25, // 51: mobula.v1.WorkerInfo.running:type_name -> mobula.v1.RunningWork
+	3,  // 52: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
+	0,  // 53: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
+	43, // 54: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
+	11, // 55: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
+	80, // 56: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
+	81, // 57: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	0,  // 58: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
+	46, // 59: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
+	11, // 60: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
+	5,  // 61: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
+	0,  // 62: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
+	49, // 63: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
+	11, // 64: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
+	6,  // 65: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
+	7,  // 66: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
+	8,  // 67: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
+	0,  // 68: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
+	52, // 69: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
+	11, // 70: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 71: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
+	55, // 72: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
+	11, // 73: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
+	9,  // 74: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
+	0,  // 75: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
+	0,  // 76: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
+	62, // 77: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
+	10, // 78: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
+	19, // 79: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
+	21, // 80: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
+	26, // 81: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
+	28, // 82: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
+	32, // 83: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
+	36, // 84: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
+	38, // 85: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
+	41, // 86: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
+	44, // 87: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
+	47, // 88: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
+	50, // 89: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
+	53, // 90: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
+	56, // 91: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
+	58, // 92: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
+	60, // 93: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
+	63, // 94: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
+	65, // 95: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
+	20, // 96: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
+	22, // 97: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
+	27, // 98: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
+	30, // 99: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
+	33, // 100: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
+	37, // 101: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
+	39, // 102: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
+	42, // 103: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
+	45, // 104: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
+	48, // 105: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
+	51, // 106: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
+	54, // 107: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
+	57, // 108: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
+	59, // 109: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
+	61, // 110: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
+	64, // 111: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
+	66, // 112: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
+	96, // [96:113] is the sub-list for method output_type
+	79, // [79:96] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_state_proto_init() }
@@ -6175,14 +6347,14 @@ func file_mobula_v1_state_proto_init() {
 	file_mobula_v1_task_proto_init()
 	file_mobula_v1_value_proto_init()
 	file_mobula_v1_state_proto_msgTypes[4].OneofWrappers = []any{}
-	file_mobula_v1_state_proto_msgTypes[45].OneofWrappers = []any{}
+	file_mobula_v1_state_proto_msgTypes[47].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_state_proto_rawDesc), len(file_mobula_v1_state_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   58,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

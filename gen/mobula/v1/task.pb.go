@@ -445,8 +445,11 @@ type Options struct {
 	// The longest pause before such a retry, in nanoseconds; 0 means that every pause is retry_delay_ns. Otherwise the pauses back off with jitter:
 	// the first is from one to two times retry_delay_ns, and that range doubles with each attempt until it ends here. See Welcome.retry_backoff.
 	RetryDelayMaxNs int64 `protobuf:"varint,37,opt,name=retry_delay_max_ns,json=retryDelayMaxNs,proto3" json:"retry_delay_max_ns,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The most private memory that the process of a task or an actor may have, with its subprocesses, in bytes; 0 means
+	// no limit. The work gets a new process, which is killed above the limit. See Welcome.memory_limits.
+	MemoryLimit   int64 `protobuf:"varint,43,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Options) Reset() {
@@ -734,6 +737,13 @@ func (x *Options) GetRetryDelayNs() int64 {
 func (x *Options) GetRetryDelayMaxNs() int64 {
 	if x != nil {
 		return x.RetryDelayMaxNs
+	}
+	return 0
+}
+
+func (x *Options) GetMemoryLimit() int64 {
+	if x != nil {
+		return x.MemoryLimit
 	}
 	return 0
 }
@@ -1268,7 +1278,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\tSoftEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x06\n" +
-	"\x04kind\"\xed\x10\n" +
+	"\x04kind\"\x90\x11\n" +
 	"\aOptions\x12\x1e\n" +
 	"\bnum_cpus\x18\x01 \x01(\x03H\x00R\anumCpus\x88\x01\x01\x12\x1e\n" +
 	"\bnum_gpus\x18\x02 \x01(\x03H\x01R\anumGpus\x88\x01\x01\x12\x1b\n" +
@@ -1310,7 +1320,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\bpriority\x18\" \x01(\x11H\bR\bpriority\x88\x01\x01\x12\"\n" +
 	"\rtime_limit_ns\x18# \x01(\x03R\vtimeLimitNs\x12)\n" +
 	"\x0eretry_delay_ns\x18$ \x01(\x03H\tR\fretryDelayNs\x88\x01\x01\x12+\n" +
-	"\x12retry_delay_max_ns\x18% \x01(\x03R\x0fretryDelayMaxNs\x1a<\n" +
+	"\x12retry_delay_max_ns\x18% \x01(\x03R\x0fretryDelayMaxNs\x12!\n" +
+	"\fmemory_limit\x18+ \x01(\x03R\vmemoryLimit\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +

@@ -353,6 +353,13 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MemoryLimit != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MemoryLimit))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xd8
+	}
 	if m.RetryDelayMaxNs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.RetryDelayMaxNs))
 		i--
@@ -1251,6 +1258,9 @@ func (m *Options) SizeVT() (n int) {
 	}
 	if m.RetryDelayMaxNs != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.RetryDelayMaxNs))
+	}
+	if m.MemoryLimit != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.MemoryLimit))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3463,6 +3473,25 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.RetryDelayMaxNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 43:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MemoryLimit", wireType)
+			}
+			m.MemoryLimit = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MemoryLimit |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -6417,6 +6446,25 @@ func (m *Options) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.RetryDelayMaxNs |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 43:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MemoryLimit", wireType)
+			}
+			m.MemoryLimit = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MemoryLimit |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -737,9 +737,13 @@ type ErrorValue struct {
 	// The object that is lost, 20 bytes; empty for other errors.
 	ObjectId []byte `protobuf:"bytes,18,opt,name=object_id,json=objectId,proto3" json:"object_id,omitempty"`
 	// The end of the message, which says how the actor's process died or why the actor was stopped. It is for clients that word the reason themselves.
-	Detail        string `protobuf:"bytes,19,opt,name=detail,proto3" json:"detail,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Detail string `protobuf:"bytes,19,opt,name=detail,proto3" json:"detail,omitempty"`
+	// For OUT_OF_MEMORY: the Options.memory_limit that the work has exceeded, in bytes; 0 if the node was short of memory.
+	MemoryLimitBytes uint64 `protobuf:"varint,25,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
+	// With memory_limit_bytes: the most memory that the work was seen to have, in bytes.
+	PeakMemoryBytes uint64 `protobuf:"varint,26,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ErrorValue) Reset() {
@@ -905,6 +909,20 @@ func (x *ErrorValue) GetDetail() string {
 	return ""
 }
 
+func (x *ErrorValue) GetMemoryLimitBytes() uint64 {
+	if x != nil {
+		return x.MemoryLimitBytes
+	}
+	return 0
+}
+
+func (x *ErrorValue) GetPeakMemoryBytes() uint64 {
+	if x != nil {
+		return x.PeakMemoryBytes
+	}
+	return 0
+}
+
 var File_mobula_v1_value_proto protoreflect.FileDescriptor
 
 const file_mobula_v1_value_proto_rawDesc = "" +
@@ -938,7 +956,7 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\ttype_path\x18\x06 \x01(\tR\btypePath\x12\x14\n" +
 	"\x05place\x18\a \x01(\x12R\x05place\x12\x18\n" +
 	"\atimeout\x18\x14 \x01(\bR\atimeout\x12\x18\n" +
-	"\amatches\x18\x15 \x03(\tR\amatches\"\xd9\x04\n" +
+	"\amatches\x18\x15 \x03(\tR\amatches\"\xb3\x05\n" +
 	"\n" +
 	"ErrorValue\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.ErrorKindR\x04kind\x12\x18\n" +
@@ -962,7 +980,9 @@ const file_mobula_v1_value_proto_rawDesc = "" +
 	"\n" +
 	"actor_name\x18\x11 \x01(\tR\tactorName\x12\x1b\n" +
 	"\tobject_id\x18\x12 \x01(\fR\bobjectId\x12\x16\n" +
-	"\x06detail\x18\x13 \x01(\tR\x06detail*w\n" +
+	"\x06detail\x18\x13 \x01(\tR\x06detail\x12,\n" +
+	"\x12memory_limit_bytes\x18\x19 \x01(\x04R\x10memoryLimitBytes\x12*\n" +
+	"\x11peak_memory_bytes\x18\x1a \x01(\x04R\x0fpeakMemoryBytes*w\n" +
 	"\vValueFormat\x12\x1c\n" +
 	"\x18VALUE_FORMAT_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14VALUE_FORMAT_MSGPACK\x10\x01\x12\x18\n" +

@@ -154,7 +154,12 @@ class NodeDiedError(RayError):
 
 
 class OutOfMemoryError(RayError):
-    """The worker was killed because its machine or container ran out of memory."""
+    """The worker was killed because it exceeded its ``memory_limit``, or because its node ran out of memory."""
+
+    memory_limit: int | None = None
+    """The limit that the task or the actor has exceeded, in bytes. It is None if the node ran out of memory."""
+    peak_memory: int | None = None
+    """With ``memory_limit``: the most memory that the task or the actor was seen to have, in bytes."""
 
     def __init__(self, message: str = "The worker was killed for lack of memory.") -> None:
         super().__init__(message)

@@ -12,14 +12,30 @@ from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 @pytest.mark.parametrize(
     ("options", "named"),
     [
-        ({"enable_resource_isolation": True}, "enable_resource_isolation"),
-        ({"system_reserved_cpu": 1}, "system_reserved_cpu"),
         ({"job_config": JobConfig(default_actor_lifetime="detached")}, "default_actor_lifetime"),
         ({"job_config": JobConfig(code_search_path=["elsewhere"])}, "code_search_path"),
     ],
 )
 def test_an_option_that_cannot_be_honoured_is_refused(options, named):
     with pytest.raises(ValueError, match=f"{named}.*MOBULA_RAY=0"):
+        mobula.init(**options)
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"system_reserved_cpu": 1}, "system_reserved_cpu cannot be set when resource isolation is not enabled"),
+        ({"system_reserved_memory": 1 << 30}, "system_reserved_memory cannot be set"),
+        ({"cgroup_path": "/sys/fs/cgroup"}, "cgroup_path cannot be set"),
+        ({"enable_resource_isolation": True, "system_reserved_cpu": 0.5}, "system_reserved_cpu must be"),
+        ({"enable_resource_isolation": True, "system_reserved_cpu": 1e6}, "system_reserved_cpu must be"),
+        ({"enable_resource_isolation": True, "system_reserved_memory": 1}, "system_reserved_memory must be"),
+        ({"enable_resource_isolation": True, "system_reserved_memory": 1e9}, "system_reserved_memory must be"),
+        ({"enable_resource_isolation": True, "cgroup_path": 1}, "cgroup_path must be"),
+    ],
+)
+def test_invalid_settings_of_resource_isolation_are_refused(options, words):
+    with pytest.raises(ValueError, match=words):
         mobula.init(**options)
 
 

@@ -44,6 +44,9 @@ NOT_PORTABLE = {
     "They need the use of memory, which this back end does not measure.": [
         "observability/test_metrics_port.py::test_the_node_reports_the_memory_of_its_machine",
         "workers/test_out_of_memory.py",
+        "workers/test_memory_limit.py",
+        "workers/test_leak_guide.py",
+        "workers/test_gpu_usage.py",
         "dropin/test_ray_private.py::test_memory_in_use_is_part_of_what_there_is",
     ],
     (

@@ -21,6 +21,7 @@ export type NumberName =
   | "numCpus"
   | "numGpus"
   | "memory"
+  | "memoryLimit"
   | "maxRetries"
   | "maxRestarts"
   | "maxTaskRetries"
@@ -65,6 +66,18 @@ export const NUMBERS: readonly NumberOption[] = [
     zeroIsDefault: false,
     range: "a non-negative number",
     field: "memory",
+  },
+  {
+    name: "memoryLimit",
+    schemaName: "memory_limit",
+    nodeName: "memory_limit",
+    unit: "bytes",
+    min: 33554432,
+    max: 1125899906842624,
+    zeroIsDefault: false,
+    range: "from 32 MiB to 1024 TiB",
+    field: "memoryLimit",
+    flag: "memoryLimits",
   },
   {
     name: "maxRetries",

@@ -57,8 +57,8 @@ def remote(*args: Any, **options: Any) -> Any:
 
     Each call of a remote function runs as a task, and each instance of a remote class is an actor.
 
-    Both take these options: num_cpus, num_gpus, memory, resources, accelerator_type, label_selector, fallback_strategy,
-    name, runtime_env, scheduling_strategy, priority, enable_task_events and _labels.
+    Both take these options: num_cpus, num_gpus, memory, memory_limit, resources, accelerator_type, label_selector,
+    fallback_strategy, name, runtime_env, scheduling_strategy, priority, enable_task_events and _labels.
 
     Functions also take num_returns, portable, max_retries, retry_exceptions, retry_delay, retry_delay_max, time_limit,
     max_calls and _generator_backpressure_num_objects.

@@ -342,6 +342,7 @@ class Options(TypedDict, total=False):
     fallback_strategy: list[dict[str, Any]] | None
     label_selector: dict[str, str] | None
     memory: float | None
+    memory_limit: float | None
     name: str | None
     num_cpus: float | None
     num_gpus: float | None

@@ -56,7 +56,7 @@ class JobProgress(_message.Message):
     def __init__(self, job_id: _Optional[bytes] = ..., entrypoint: _Optional[str] = ..., started_unix_ns: _Optional[int] = ..., total: _Optional[_Union[FunctionProgress, _Mapping]] = ..., functions: _Optional[_Iterable[_Union[FunctionProgress, _Mapping]]] = ..., edges: _Optional[_Iterable[_Union[FunctionEdge, _Mapping]]] = ..., arguments_omitted: _Optional[int] = ..., failures: _Optional[_Iterable[_Union[FailureGroup, _Mapping]]] = ..., failures_omitted: _Optional[int] = ..., last_failed_unix_ns: _Optional[int] = ...) -> None: ...
 
 class FunctionProgress(_message.Message):
-    __slots__ = ("function", "kind", "submitted", "waiting", "queued", "running", "finished", "failed", "failed_by_kind", "retries", "run_ns", "median_ns", "p95_ns", "max_ns", "run_histogram", "per_second", "first_submitted_unix_ns", "last_ended_unix_ns")
+    __slots__ = ("function", "kind", "submitted", "waiting", "queued", "running", "finished", "failed", "failed_by_kind", "retries", "run_ns", "median_ns", "p95_ns", "max_ns", "run_histogram", "per_second", "first_submitted_unix_ns", "last_ended_unix_ns", "peak_memory_bytes", "memory_overuse", "cpu_overuse")
     class FailedByKindEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -89,6 +89,9 @@ class FunctionProgress(_message.Message):
     PER_SECOND_FIELD_NUMBER: _ClassVar[int]
     FIRST_SUBMITTED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     LAST_ENDED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    PEAK_MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_OVERUSE_FIELD_NUMBER: _ClassVar[int]
+    CPU_OVERUSE_FIELD_NUMBER: _ClassVar[int]
     function: str
     kind: _task_pb2.TemplateKind
     submitted: int
@@ -107,7 +110,18 @@ class FunctionProgress(_message.Message):
     per_second: float
     first_submitted_unix_ns: int
     last_ended_unix_ns: int
-    def __init__(self, function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., submitted: _Optional[int] = ..., waiting: _Optional[int] = ..., queued: _Optional[int] = ..., running: _Optional[int] = ..., finished: _Optional[int] = ..., failed: _Optional[int] = ..., failed_by_kind: _Optional[_Mapping[str, int]] = ..., retries: _Optional[int] = ..., run_ns: _Optional[int] = ..., median_ns: _Optional[int] = ..., p95_ns: _Optional[int] = ..., max_ns: _Optional[int] = ..., run_histogram: _Optional[_Mapping[int, int]] = ..., per_second: _Optional[float] = ..., first_submitted_unix_ns: _Optional[int] = ..., last_ended_unix_ns: _Optional[int] = ...) -> None: ...
+    peak_memory_bytes: int
+    memory_overuse: Overuse
+    cpu_overuse: Overuse
+    def __init__(self, function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., submitted: _Optional[int] = ..., waiting: _Optional[int] = ..., queued: _Optional[int] = ..., running: _Optional[int] = ..., finished: _Optional[int] = ..., failed: _Optional[int] = ..., failed_by_kind: _Optional[_Mapping[str, int]] = ..., retries: _Optional[int] = ..., run_ns: _Optional[int] = ..., median_ns: _Optional[int] = ..., p95_ns: _Optional[int] = ..., max_ns: _Optional[int] = ..., run_histogram: _Optional[_Mapping[int, int]] = ..., per_second: _Optional[float] = ..., first_submitted_unix_ns: _Optional[int] = ..., last_ended_unix_ns: _Optional[int] = ..., peak_memory_bytes: _Optional[int] = ..., memory_overuse: _Optional[_Union[Overuse, _Mapping]] = ..., cpu_overuse: _Optional[_Union[Overuse, _Mapping]] = ...) -> None: ...
+
+class Overuse(_message.Message):
+    __slots__ = ("used", "requested")
+    USED_FIELD_NUMBER: _ClassVar[int]
+    REQUESTED_FIELD_NUMBER: _ClassVar[int]
+    used: float
+    requested: float
+    def __init__(self, used: _Optional[float] = ..., requested: _Optional[float] = ...) -> None: ...
 
 class FunctionEdge(_message.Message):
     __slots__ = ("producer", "consumer", "count", "size_bytes")
@@ -506,7 +520,7 @@ class GetUsageResponse(_message.Message):
     def __init__(self, nodes: _Optional[_Iterable[_Union[NodeUsage, _Mapping]]] = ..., coverage: _Optional[_Union[_state_pb2.Coverage, _Mapping]] = ...) -> None: ...
 
 class NodeUsage(_message.Message):
-    __slots__ = ("node_id", "cpus", "gpus", "memory_capacity_bytes", "store_capacity_bytes", "unix_s", "cpus_used", "cpus_reserved", "gpus_reserved", "memory_bytes", "store_bytes", "spilled_bytes", "tasks_per_second", "workers", "cpus_offered", "gpu_memory_capacity_bytes", "gpus_used", "gpu_memory_bytes")
+    __slots__ = ("node_id", "cpus", "gpus", "memory_capacity_bytes", "store_capacity_bytes", "unix_s", "cpus_used", "cpus_reserved", "gpus_reserved", "memory_bytes", "store_bytes", "spilled_bytes", "tasks_per_second", "workers", "cpus_offered", "gpu_memory_capacity_bytes", "gpus_used", "gpu_memory_bytes", "gpu_devices")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     CPUS_FIELD_NUMBER: _ClassVar[int]
     GPUS_FIELD_NUMBER: _ClassVar[int]
@@ -525,6 +539,7 @@ class NodeUsage(_message.Message):
     GPU_MEMORY_CAPACITY_BYTES_FIELD_NUMBER: _ClassVar[int]
     GPUS_USED_FIELD_NUMBER: _ClassVar[int]
     GPU_MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    GPU_DEVICES_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     cpus: float
     gpus: float
@@ -543,7 +558,8 @@ class NodeUsage(_message.Message):
     gpu_memory_capacity_bytes: float
     gpus_used: _containers.RepeatedScalarFieldContainer[float]
     gpu_memory_bytes: _containers.RepeatedScalarFieldContainer[float]
-    def __init__(self, node_id: _Optional[bytes] = ..., cpus: _Optional[float] = ..., gpus: _Optional[float] = ..., memory_capacity_bytes: _Optional[float] = ..., store_capacity_bytes: _Optional[float] = ..., unix_s: _Optional[_Iterable[float]] = ..., cpus_used: _Optional[_Iterable[float]] = ..., cpus_reserved: _Optional[_Iterable[float]] = ..., gpus_reserved: _Optional[_Iterable[float]] = ..., memory_bytes: _Optional[_Iterable[float]] = ..., store_bytes: _Optional[_Iterable[float]] = ..., spilled_bytes: _Optional[_Iterable[float]] = ..., tasks_per_second: _Optional[_Iterable[float]] = ..., workers: _Optional[_Iterable[_Union[WorkerUsage, _Mapping]]] = ..., cpus_offered: _Optional[float] = ..., gpu_memory_capacity_bytes: _Optional[float] = ..., gpus_used: _Optional[_Iterable[float]] = ..., gpu_memory_bytes: _Optional[_Iterable[float]] = ...) -> None: ...
+    gpu_devices: _containers.RepeatedCompositeFieldContainer[GPUUsage]
+    def __init__(self, node_id: _Optional[bytes] = ..., cpus: _Optional[float] = ..., gpus: _Optional[float] = ..., memory_capacity_bytes: _Optional[float] = ..., store_capacity_bytes: _Optional[float] = ..., unix_s: _Optional[_Iterable[float]] = ..., cpus_used: _Optional[_Iterable[float]] = ..., cpus_reserved: _Optional[_Iterable[float]] = ..., gpus_reserved: _Optional[_Iterable[float]] = ..., memory_bytes: _Optional[_Iterable[float]] = ..., store_bytes: _Optional[_Iterable[float]] = ..., spilled_bytes: _Optional[_Iterable[float]] = ..., tasks_per_second: _Optional[_Iterable[float]] = ..., workers: _Optional[_Iterable[_Union[WorkerUsage, _Mapping]]] = ..., cpus_offered: _Optional[float] = ..., gpu_memory_capacity_bytes: _Optional[float] = ..., gpus_used: _Optional[_Iterable[float]] = ..., gpu_memory_bytes: _Optional[_Iterable[float]] = ..., gpu_devices: _Optional[_Iterable[_Union[GPUUsage, _Mapping]]] = ...) -> None: ...
 
 class WorkerUsage(_message.Message):
     __slots__ = ("worker_id", "pid", "cpus_used", "memory_bytes")
@@ -556,3 +572,19 @@ class WorkerUsage(_message.Message):
     cpus_used: float
     memory_bytes: int
     def __init__(self, worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., cpus_used: _Optional[float] = ..., memory_bytes: _Optional[int] = ...) -> None: ...
+
+class GPUUsage(_message.Message):
+    __slots__ = ("index", "uuid", "utilization", "memory_bytes", "memory_capacity_bytes", "holders")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    UUID_FIELD_NUMBER: _ClassVar[int]
+    UTILIZATION_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_CAPACITY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    HOLDERS_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    uuid: str
+    utilization: float
+    memory_bytes: int
+    memory_capacity_bytes: int
+    holders: _containers.RepeatedCompositeFieldContainer[_state_pb2.RunningWork]
+    def __init__(self, index: _Optional[int] = ..., uuid: _Optional[str] = ..., utilization: _Optional[float] = ..., memory_bytes: _Optional[int] = ..., memory_capacity_bytes: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[_state_pb2.RunningWork, _Mapping]]] = ...) -> None: ...

@@ -65,6 +65,17 @@ NUMBERS = {
         field="memory",
         flag="",
     ),
+    "memory_limit": Number(
+        schema_name="memory_limit",
+        on=("task", "actor"),
+        unit="bytes",
+        least=33554432,
+        most=1125899906842624,
+        zero_is_default=False,
+        range="from 32 MiB to 1024 TiB",
+        field="memory_limit",
+        flag="memory_limits",
+    ),
     "max_retries": Number(
         schema_name="max_retries",
         on=("task",),

@@ -287,7 +287,7 @@ class Limits(_message.Message):
     def __init__(self, frame_bytes: _Optional[int] = ..., inline_bytes: _Optional[int] = ..., name_bytes: _Optional[int] = ..., args: _Optional[int] = ..., returns: _Optional[int] = ..., refs_per_value: _Optional[int] = ..., job_bytes: _Optional[int] = ..., job_tasks: _Optional[int] = ..., store_bytes: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names", "time_options", "retry_backoff", "priorities", "epoch", "connection", "adopts", "portable", "collects_items")
+    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names", "time_options", "retry_backoff", "priorities", "epoch", "connection", "adopts", "portable", "collects_items", "memory_limits")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -314,6 +314,7 @@ class Welcome(_message.Message):
     ADOPTS_FIELD_NUMBER: _ClassVar[int]
     PORTABLE_FIELD_NUMBER: _ClassVar[int]
     COLLECTS_ITEMS_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_LIMITS_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     session_id: int
     job_id: bytes
@@ -340,7 +341,8 @@ class Welcome(_message.Message):
     adopts: bool
     portable: bool
     collects_items: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ..., time_options: bool = ..., retry_backoff: bool = ..., priorities: bool = ..., epoch: _Optional[int] = ..., connection: _Optional[int] = ..., adopts: bool = ..., portable: bool = ..., collects_items: bool = ...) -> None: ...
+    memory_limits: bool
+    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ..., time_options: bool = ..., retry_backoff: bool = ..., priorities: bool = ..., epoch: _Optional[int] = ..., connection: _Optional[int] = ..., adopts: bool = ..., portable: bool = ..., collects_items: bool = ..., memory_limits: bool = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("error",)

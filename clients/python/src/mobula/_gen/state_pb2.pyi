@@ -329,7 +329,7 @@ class GetClockResponse(_message.Message):
     def __init__(self, unix_ns: _Optional[int] = ...) -> None: ...
 
 class TaskInfo(_message.Message):
-    __slots__ = ("task_id", "job_id", "function", "kind", "state", "attempt", "actor_id", "worker_id", "pid", "submitted_unix_ns", "missing_args", "call_site", "error", "name", "labels", "begun_unix_ns", "ended_unix_ns", "parent_task_id", "error_kind", "language", "resources", "placement_group_id", "runtime_env", "args_ready_unix_ns", "node_id", "infeasible")
+    __slots__ = ("task_id", "job_id", "function", "kind", "state", "attempt", "actor_id", "worker_id", "pid", "submitted_unix_ns", "missing_args", "call_site", "error", "name", "labels", "begun_unix_ns", "ended_unix_ns", "parent_task_id", "error_kind", "language", "resources", "placement_group_id", "runtime_env", "args_ready_unix_ns", "node_id", "infeasible", "use")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -370,6 +370,7 @@ class TaskInfo(_message.Message):
     ARGS_READY_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     INFEASIBLE_FIELD_NUMBER: _ClassVar[int]
+    USE_FIELD_NUMBER: _ClassVar[int]
     task_id: bytes
     job_id: bytes
     function: str
@@ -396,7 +397,28 @@ class TaskInfo(_message.Message):
     args_ready_unix_ns: int
     node_id: bytes
     infeasible: bool
-    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ..., infeasible: bool = ...) -> None: ...
+    use: WorkUse
+    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ..., infeasible: bool = ..., use: _Optional[_Union[WorkUse, _Mapping]] = ...) -> None: ...
+
+class WorkUse(_message.Message):
+    __slots__ = ("peak_memory_bytes", "cpu_ns", "shared")
+    PEAK_MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CPU_NS_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
+    peak_memory_bytes: int
+    cpu_ns: int
+    shared: bool
+    def __init__(self, peak_memory_bytes: _Optional[int] = ..., cpu_ns: _Optional[int] = ..., shared: bool = ...) -> None: ...
+
+class RunningWork(_message.Message):
+    __slots__ = ("name", "task_id", "actor_id")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    task_id: bytes
+    actor_id: bytes
+    def __init__(self, name: _Optional[str] = ..., task_id: _Optional[bytes] = ..., actor_id: _Optional[bytes] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
     __slots__ = ("limit", "state", "job_id", "function", "task_id", "page_token", "scope", "task_ids", "newest_first", "actor_id", "parent_task_id", "node_id", "worker_id", "submitted_after_unix_ns", "by_executor")
@@ -481,7 +503,7 @@ class SummarizeTasksResponse(_message.Message):
     def __init__(self, rows: _Optional[_Iterable[_Union[TaskSummary, _Mapping]]] = ..., total: _Optional[int] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., by_executor: bool = ...) -> None: ...
 
 class ActorInfo(_message.Message):
-    __slots__ = ("record", "waiting_calls", "running_calls", "call_site", "labels", "resources", "placement_group_id", "runtime_env")
+    __slots__ = ("record", "waiting_calls", "running_calls", "call_site", "labels", "resources", "placement_group_id", "runtime_env", "use")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -504,6 +526,7 @@ class ActorInfo(_message.Message):
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
     PLACEMENT_GROUP_ID_FIELD_NUMBER: _ClassVar[int]
     RUNTIME_ENV_FIELD_NUMBER: _ClassVar[int]
+    USE_FIELD_NUMBER: _ClassVar[int]
     record: _controlplane_pb2.ActorRecord
     waiting_calls: int
     running_calls: int
@@ -512,7 +535,8 @@ class ActorInfo(_message.Message):
     resources: _containers.ScalarMap[str, int]
     placement_group_id: bytes
     runtime_env: str
-    def __init__(self, record: _Optional[_Union[_controlplane_pb2.ActorRecord, _Mapping]] = ..., waiting_calls: _Optional[int] = ..., running_calls: _Optional[int] = ..., call_site: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ...) -> None: ...
+    use: WorkUse
+    def __init__(self, record: _Optional[_Union[_controlplane_pb2.ActorRecord, _Mapping]] = ..., waiting_calls: _Optional[int] = ..., running_calls: _Optional[int] = ..., call_site: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., use: _Optional[_Union[WorkUse, _Mapping]] = ...) -> None: ...
 
 class ListActorsRequest(_message.Message):
     __slots__ = ("limit", "status", "job_id", "actor_id", "page_token", "scope", "actor_ids", "newest_first")
@@ -692,7 +716,7 @@ class ListJobsResponse(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[JobInfo, _Mapping]]] = ..., total: _Optional[int] = ..., next_page_token: _Optional[bytes] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., hidden: _Optional[int] = ...) -> None: ...
 
 class WorkerInfo(_message.Message):
-    __slots__ = ("worker_id", "job_id", "pid", "state", "language", "isolation", "tasks", "actors", "started_unix_ns", "ended_unix_ns", "exit", "exit_type", "node_id")
+    __slots__ = ("worker_id", "job_id", "pid", "state", "language", "isolation", "tasks", "actors", "started_unix_ns", "ended_unix_ns", "exit", "exit_type", "node_id", "running")
     WORKER_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     PID_FIELD_NUMBER: _ClassVar[int]
@@ -706,6 +730,7 @@ class WorkerInfo(_message.Message):
     EXIT_FIELD_NUMBER: _ClassVar[int]
     EXIT_TYPE_FIELD_NUMBER: _ClassVar[int]
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
     worker_id: bytes
     job_id: bytes
     pid: int
@@ -719,7 +744,8 @@ class WorkerInfo(_message.Message):
     exit: str
     exit_type: ExitType
     node_id: bytes
-    def __init__(self, worker_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., state: _Optional[_Union[WorkerState, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., isolation: _Optional[_Union[_task_pb2.Isolation, str]] = ..., tasks: _Optional[int] = ..., actors: _Optional[int] = ..., started_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., exit: _Optional[str] = ..., exit_type: _Optional[_Union[ExitType, str]] = ..., node_id: _Optional[bytes] = ...) -> None: ...
+    running: _containers.RepeatedCompositeFieldContainer[RunningWork]
+    def __init__(self, worker_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., state: _Optional[_Union[WorkerState, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., isolation: _Optional[_Union[_task_pb2.Isolation, str]] = ..., tasks: _Optional[int] = ..., actors: _Optional[int] = ..., started_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., exit: _Optional[str] = ..., exit_type: _Optional[_Union[ExitType, str]] = ..., node_id: _Optional[bytes] = ..., running: _Optional[_Iterable[_Union[RunningWork, _Mapping]]] = ...) -> None: ...
 
 class ListWorkersRequest(_message.Message):
     __slots__ = ("limit", "state", "job_id", "worker_id", "page_token", "scope")

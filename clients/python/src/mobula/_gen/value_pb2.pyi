@@ -176,7 +176,7 @@ class ErrorLink(_message.Message):
     def __init__(self, message: _Optional[str] = ..., type_name: _Optional[str] = ..., registered: _Optional[str] = ..., payload: _Optional[_Union[Value, _Mapping]] = ..., causes: _Optional[int] = ..., type_path: _Optional[str] = ..., place: _Optional[int] = ..., timeout: bool = ..., matches: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ErrorValue(_message.Message):
-    __slots__ = ("kind", "message", "execution", "function", "task_id", "attempt", "pid", "node", "stack", "chain", "hint", "call_site", "cause", "reason", "actor_id", "actor_class", "actor_name", "object_id", "detail")
+    __slots__ = ("kind", "message", "execution", "function", "task_id", "attempt", "pid", "node", "stack", "chain", "hint", "call_site", "cause", "reason", "actor_id", "actor_class", "actor_name", "object_id", "detail", "memory_limit_bytes", "peak_memory_bytes")
     KIND_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     EXECUTION_FIELD_NUMBER: _ClassVar[int]
@@ -196,6 +196,8 @@ class ErrorValue(_message.Message):
     ACTOR_NAME_FIELD_NUMBER: _ClassVar[int]
     OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
     DETAIL_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PEAK_MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
     kind: ErrorKind
     message: str
     execution: Execution
@@ -215,4 +217,6 @@ class ErrorValue(_message.Message):
     actor_name: str
     object_id: bytes
     detail: str
-    def __init__(self, kind: _Optional[_Union[ErrorKind, str]] = ..., message: _Optional[str] = ..., execution: _Optional[_Union[Execution, str]] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., pid: _Optional[int] = ..., node: _Optional[str] = ..., stack: _Optional[str] = ..., chain: _Optional[_Iterable[_Union[ErrorLink, _Mapping]]] = ..., hint: _Optional[str] = ..., call_site: _Optional[str] = ..., cause: _Optional[_Union[ErrorValue, _Mapping]] = ..., reason: _Optional[_Union[ErrorReason, str]] = ..., actor_id: _Optional[bytes] = ..., actor_class: _Optional[str] = ..., actor_name: _Optional[str] = ..., object_id: _Optional[bytes] = ..., detail: _Optional[str] = ...) -> None: ...
+    memory_limit_bytes: int
+    peak_memory_bytes: int
+    def __init__(self, kind: _Optional[_Union[ErrorKind, str]] = ..., message: _Optional[str] = ..., execution: _Optional[_Union[Execution, str]] = ..., function: _Optional[str] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., pid: _Optional[int] = ..., node: _Optional[str] = ..., stack: _Optional[str] = ..., chain: _Optional[_Iterable[_Union[ErrorLink, _Mapping]]] = ..., hint: _Optional[str] = ..., call_site: _Optional[str] = ..., cause: _Optional[_Union[ErrorValue, _Mapping]] = ..., reason: _Optional[_Union[ErrorReason, str]] = ..., actor_id: _Optional[bytes] = ..., actor_class: _Optional[str] = ..., actor_name: _Optional[str] = ..., object_id: _Optional[bytes] = ..., detail: _Optional[str] = ..., memory_limit_bytes: _Optional[int] = ..., peak_memory_bytes: _Optional[int] = ...) -> None: ...

@@ -90,6 +90,10 @@ def init(
     dashboard_port: int | None = None,
     history_dir: str | os.PathLike[str] | None = None,
     go_setup: GoSetup | list[GoSetup] | tuple[GoSetup, ...] | None = None,
+    enable_resource_isolation: bool = False,
+    cgroup_path: str | None = None,
+    system_reserved_cpu: float | None = None,
+    system_reserved_memory: int | None = None,
     _memory: int | None = None,
     _temp_dir: str | None = None,
     _system_config: Mapping[str, Any] | None = None,
@@ -131,6 +135,13 @@ def init(
         history_dir: a directory in which a new node keeps a record of this job, for
             ``mobula dashboard DIR`` and ``mobula report``.
         go_setup: the configurations of Go's set-up functions, from generated functions such as ``with_setup``.
+        enable_resource_isolation: whether a new node gives each worker its share of contended CPUs, and reserves CPUs
+            and memory for itself. The next three options need it.
+        cgroup_path: the directory of a control group of version 2, in which the node creates its groups. The default
+            is the node's own group.
+        system_reserved_cpu: the CPUs that are reserved for the node. The default is 5 % of the CPUs, from 1 to 3.
+        system_reserved_memory: the bytes that are reserved for the node. The default is 10 % of the memory, from
+            500 MiB to 10 GiB.
         _memory: the memory in bytes that tasks may request.
         _temp_dir: the same as object_spilling_directory, which takes precedence.
         _system_config: Ray's settings. ``object_spilling_config`` and ``automatic_object_spilling_enabled`` are
@@ -138,13 +149,13 @@ def init(
         options: ``_tracing_startup_hook`` is a "module:function" that sets up OpenTelemetry in the driver and in
             workers. ``_metrics_export_port`` is the port at which a new node serves Prometheus metrics.
             ``logging_config`` is a `mobula.ray.LoggingConfig` for the driver and the workers. ``_node_name`` names a
-            new node. The options for resource isolation raise ValueError, and Ray's other options have no effect.
+            new node. Ray's other options have no effect.
 
     Raises:
         RuntimeError: a session is already open, or an option is unknown.
         ConnectionError: there is no node to join, or a remote cluster refuses the token or this version of Python.
-        ValueError: resources or history_dir are given for a node that is already running, or any setting of a node is
-            given for a remote cluster.
+        ValueError: resources, isolation or history_dir are given for a node that is already running, or any setting
+            of a node is given for a remote cluster.
         StaleStubsError: an imported generated package does not match its program or module.
     """
     process.forked = False  # a forked child may open its own session
@@ -163,7 +174,7 @@ def init(
     if not os.path.isabs(_temp_dir or "/"):
         raise ValueError("temp_dir must be absolute path or None.")
     from mobula._calls.handle import check_namespace
-    from mobula._program import dashboard, remote
+    from mobula._program import dashboard, isolation, remote
     from mobula._program.dial import find_node, split_addresses
     from mobula._program.settings import quantities, spilling
 
@@ -193,6 +204,9 @@ def init(
         if process.session is not None:
             _end()
         settings = quantities(num_cpus, num_gpus, resources, object_store_memory, _memory)
+        isolated = isolation.node_settings(
+            enable_resource_isolation, cgroup_path, system_reserved_cpu, system_reserved_memory
+        )
         addresses = split_addresses(address)
         address = addresses[0] if addresses else None
         if address is not None and remote.is_remote(address):
@@ -206,6 +220,7 @@ def init(
                 "dashboard_host": dashboard_host,
                 "dashboard_port": dashboard_port,
                 "history_dir": history_dir,
+                "enable_resource_isolation": bool(isolated),
                 "_memory": _memory,
                 "_temp_dir": _temp_dir,
                 "_system_config": _system_config,
@@ -218,7 +233,13 @@ def init(
             raise ValueError(
                 "history_dir is for a node that init starts. Start the running node with `mobula up --history-dir`."
             )
+        if directory is not None and isolated:
+            raise ValueError(
+                "enable_resource_isolation is for a node that init starts. "
+                "Start the running node with `mobula up --enable-resource-isolation`."
+            )
         if directory is None:  # a running node has its own settings
+            settings |= isolated
             # Such a dashboard leaves the usual port to clusters.
             unasked = summarize and include_dashboard is None and not wants_dashboard
             settings |= dashboard.node_settings(

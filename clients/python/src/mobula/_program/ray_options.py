@@ -22,8 +22,6 @@ HINTS = frozenset({
     "allow_multiple",  # A second init fails, with or without it.
 })  # fmt: skip
 
-REFUSED = frozenset({"cgroup_path", "enable_resource_isolation", "system_reserved_cpu", "system_reserved_memory"})
-
 
 def unsupported(what: str, advice: str) -> ValueError:
     """Returns the error for an option of Ray's core. The bridge does not help, because it runs on Mobula's core."""
@@ -34,12 +32,8 @@ def unsupported(what: str, advice: str) -> ValueError:
 
 def check(options: Mapping[str, Any]) -> None:
     """Raises RuntimeError for an unknown option, and ValueError for a refused option."""
-    if unknown := [name for name in options if name not in APPLIED | HINTS | REFUSED]:
+    if unknown := [name for name in options if name not in APPLIED | HINTS]:
         raise RuntimeError(f"Unknown keyword argument(s): {', '.join(unknown)}")
-    if refused := [name for name, value in options.items() if name in REFUSED and value]:
-        raise unsupported(
-            ", ".join(refused), "it creates no cgroups, so limit the node with a container or a systemd unit"
-        )
     config = options.get("job_config")
     if getattr(config, "default_actor_lifetime", None) == "detached":
         raise unsupported('default_actor_lifetime="detached"', 'create each actor with lifetime="detached"')

@@ -42,6 +42,7 @@ _ACTOR_OPTIONS = (
     "fallback_strategy",
     "label_selector",
     "memory",
+    "memory_limit",
     "num_cpus",
     "num_gpus",
     "resources",

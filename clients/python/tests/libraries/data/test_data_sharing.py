@@ -13,7 +13,7 @@ from support.nodes import environment
 
 import mobula
 from mobula import data
-from mobula.exceptions import TimeLimitExceededError
+from mobula.exceptions import OutOfMemoryError, TimeLimitExceededError
 from mobula.util import placement_group, remove_placement_group
 from mobula.util.state import get_actor, list_tasks
 
@@ -97,6 +97,12 @@ def test_the_priority_of_an_operator_orders_it_within_its_job():
         finally:
             release()
     assert runs[1].result()[0]["at"] < runs[0].result()[0]["at"]
+
+
+def test_an_operator_over_its_memory_limit_fails():
+    greedy = data.range(1).map(lambda row: (b"x" * (600 << 20), threading.Event().wait()), memory_limit=400 << 20)
+    with pytest.raises(OutOfMemoryError, match="memory limit"):
+        greedy.count()
 
 
 def test_a_time_limit_stops_a_slow_function_but_ignores_a_slow_reader(tmp_path):

@@ -133,6 +133,7 @@ TABLE = Table(
         "ComputeOptions": {
             "compute concurrency": _WORKERS,
             "priority": Tested("test_the_priority_of_an_operator_orders_it_within_its_job"),
+            "memory_limit": Tested("test_an_operator_over_its_memory_limit_fails"),
             "time_limit": Tested("test_a_time_limit_stops_a_slow_function_but_ignores_a_slow_reader"),
             "retry_delay retry_delay_max": Tested("test_an_operator_pauses_before_a_retry"),
             "num_cpus num_gpus memory resources accelerator_type label_selector runtime_env scheduling_strategy "

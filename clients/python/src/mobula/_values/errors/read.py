@@ -196,6 +196,13 @@ def _cancelled(v: pb.ErrorValue) -> x.RayError:
     return _known(e, v)  # type: ignore[no-any-return]
 
 
+def _out_of_memory(v: pb.ErrorValue) -> x.RayError:
+    e: x.OutOfMemoryError = _plain(x.OutOfMemoryError, v)
+    if v.memory_limit_bytes:
+        e.memory_limit, e.peak_memory = v.memory_limit_bytes, v.peak_memory_bytes
+    return e
+
+
 def _actor_died(v: pb.ErrorValue) -> x.RayError:
     cause = v.cause
     while cause.kind == pb.ERROR_KIND_ACTOR_DIED and cause.HasField("cause"):
@@ -210,7 +217,7 @@ def _actor_died(v: pb.ErrorValue) -> x.RayError:
         if cause.kind == pb.ERROR_KIND_RUNTIME_ENV:
             return _plain(x.RuntimeEnvSetupError, v)  # type: ignore[no-any-return]
         if cause.kind == pb.ERROR_KIND_OUT_OF_MEMORY:
-            return _plain(x.OutOfMemoryError, v)  # type: ignore[no-any-return]
+            return _out_of_memory(v)
         if cause.kind == pb.ERROR_KIND_PLACEMENT_GROUP_REMOVED:
             return _plain(x.ActorPlacementGroupRemoved, v)  # type: ignore[no-any-return]
         e = x.ActorDiedError()
@@ -301,7 +308,7 @@ _MAKERS: dict[int, Callable[[pb.ErrorValue], x.RayError]] = {
     pb.ERROR_KIND_PERMISSION_DENIED: _maker(x.AuthenticationError),
     pb.ERROR_KIND_UNAVAILABLE: _maker(x.UnavailableError),
     pb.ERROR_KIND_SESSION_CLOSED: _maker(x.SessionClosedError),
-    pb.ERROR_KIND_OUT_OF_MEMORY: _maker(x.OutOfMemoryError),
+    pb.ERROR_KIND_OUT_OF_MEMORY: _out_of_memory,
     pb.ERROR_KIND_TIME_LIMIT_EXCEEDED: _maker(x.TimeLimitExceededError),
     pb.ERROR_KIND_RUNTIME_ENV: _maker(x.RuntimeEnvSetupError),
     pb.ERROR_KIND_PLACEMENT_GROUP_REMOVED: _maker(x.TaskPlacementGroupRemoved),

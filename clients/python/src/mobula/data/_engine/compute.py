@@ -69,6 +69,7 @@ class ComputeOptions(TypedDict, total=False):
     num_cpus: float | None
     num_gpus: float | None
     memory: float | None
+    memory_limit: float | None
     resources: dict[str, float] | None
     accelerator_type: str | None
     label_selector: dict[str, str] | None

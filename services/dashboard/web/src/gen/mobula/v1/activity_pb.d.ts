@@ -7,7 +7,7 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
-import type { Coverage, CoverageJson, ExplanationStep, ExplanationStepJson, Scope, ScopeJson, TaskInfo, TaskInfoJson, WaitReason, WaitReasonJson } from "./state_pb";
+import type { Coverage, CoverageJson, ExplanationStep, ExplanationStepJson, RunningWork, RunningWorkJson, Scope, ScopeJson, TaskInfo, TaskInfoJson, WaitReason, WaitReasonJson } from "./state_pb";
 import type { TemplateKind, TemplateKindJson } from "./task_pb";
 import type { ErrorValue, ErrorValueJson } from "./value_pb";
 import type { PlacementGroupStrategy, PlacementGroupStrategyJson } from "./session_pb";
@@ -439,6 +439,28 @@ export declare type FunctionProgress = Message<"mobula.v1.FunctionProgress"> & {
    * @generated from field: int64 last_ended_unix_ns = 18;
    */
   lastEndedUnixNs: bigint;
+
+  /**
+   * The largest WorkUse.peak_memory_bytes of its tasks. For a constructor, it covers the whole life of the actors.
+   *
+   * @generated from field: uint64 peak_memory_bytes = 19;
+   */
+  peakMemoryBytes: bigint;
+
+  /**
+   * Set if a task or an actor has used far more memory than it requests. It describes the largest excess, in bytes.
+   *
+   * @generated from field: mobula.v1.Overuse memory_overuse = 20;
+   */
+  memoryOveruse?: Overuse | undefined;
+
+  /**
+   * Set if a task or an actor has kept far more CPUs busy than it requests, for at least a second. It describes the
+   * largest excess, in CPUs.
+   *
+   * @generated from field: mobula.v1.Overuse cpu_overuse = 21;
+   */
+  cpuOveruse?: Overuse | undefined;
 };
 
 /**
@@ -573,6 +595,28 @@ export declare type FunctionProgressJson = {
    * @generated from field: int64 last_ended_unix_ns = 18;
    */
   lastEndedUnixNs?: string;
+
+  /**
+   * The largest WorkUse.peak_memory_bytes of its tasks. For a constructor, it covers the whole life of the actors.
+   *
+   * @generated from field: uint64 peak_memory_bytes = 19;
+   */
+  peakMemoryBytes?: string;
+
+  /**
+   * Set if a task or an actor has used far more memory than it requests. It describes the largest excess, in bytes.
+   *
+   * @generated from field: mobula.v1.Overuse memory_overuse = 20;
+   */
+  memoryOveruse?: OveruseJson;
+
+  /**
+   * Set if a task or an actor has kept far more CPUs busy than it requests, for at least a second. It describes the
+   * largest excess, in CPUs.
+   *
+   * @generated from field: mobula.v1.Overuse cpu_overuse = 21;
+   */
+  cpuOveruse?: OveruseJson;
 };
 
 /**
@@ -580,6 +624,54 @@ export declare type FunctionProgressJson = {
  * Use `create(FunctionProgressSchema)` to create a new message.
  */
 export declare const FunctionProgressSchema: GenMessage<FunctionProgress, {jsonType: FunctionProgressJson}>;
+
+/**
+ * Overuse compares what a task or an actor has used of a resource with its request.
+ *
+ * @generated from message mobula.v1.Overuse
+ */
+export declare type Overuse = Message<"mobula.v1.Overuse"> & {
+  /**
+   * The amount that it has used.
+   *
+   * @generated from field: double used = 1;
+   */
+  used: number;
+
+  /**
+   * The amount that it requests; 0 if it requests none.
+   *
+   * @generated from field: double requested = 2;
+   */
+  requested: number;
+};
+
+/**
+ * Overuse compares what a task or an actor has used of a resource with its request.
+ *
+ * @generated from message mobula.v1.Overuse
+ */
+export declare type OveruseJson = {
+  /**
+   * The amount that it has used.
+   *
+   * @generated from field: double used = 1;
+   */
+  used?: number | "NaN" | "Infinity" | "-Infinity";
+
+  /**
+   * The amount that it requests; 0 if it requests none.
+   *
+   * @generated from field: double requested = 2;
+   */
+  requested?: number | "NaN" | "Infinity" | "-Infinity";
+};
+
+/**
+ * Describes the message mobula.v1.Overuse.
+ * Use `create(OveruseSchema)` to create a new message.
+ */
+export declare const OveruseSchema: GenMessage<Overuse, {jsonType: OveruseJson}>;
 
 /**
  * FunctionEdge counts the objects that the tasks of one function received from another. A task is counted when it has finished or failed.
@@ -3075,6 +3167,13 @@ export declare type NodeUsage = Message<"mobula.v1.NodeUsage"> & {
    * @generated from field: repeated double gpu_memory_bytes = 18;
    */
   gpuMemoryBytes: number[];
+
+  /**
+   * The present state of each GPU that it offers. Older nodes leave it empty.
+   *
+   * @generated from field: repeated mobula.v1.GPUUsage gpu_devices = 19;
+   */
+  gpuDevices: GPUUsage[];
 };
 
 /**
@@ -3210,6 +3309,13 @@ export declare type NodeUsageJson = {
    * @generated from field: repeated double gpu_memory_bytes = 18;
    */
   gpuMemoryBytes?: (number | "NaN" | "Infinity" | "-Infinity")[];
+
+  /**
+   * The present state of each GPU that it offers. Older nodes leave it empty.
+   *
+   * @generated from field: repeated mobula.v1.GPUUsage gpu_devices = 19;
+   */
+  gpuDevices?: GPUUsageJson[];
 };
 
 /**
@@ -3293,6 +3399,110 @@ export declare type WorkerUsageJson = {
  * Use `create(WorkerUsageSchema)` to create a new message.
  */
 export declare const WorkerUsageSchema: GenMessage<WorkerUsage, {jsonType: WorkerUsageJson}>;
+
+/**
+ * GPUUsage is the present state of one GPU.
+ *
+ * @generated from message mobula.v1.GPUUsage
+ */
+export declare type GPUUsage = Message<"mobula.v1.GPUUsage"> & {
+  /**
+   * Its position among the GPUs of its node, from 0.
+   *
+   * @generated from field: uint32 index = 1;
+   */
+  index: number;
+
+  /**
+   * Its UUID. If it is empty, nvidia-smi does not report the GPU's load, and the three figures have no meaning.
+   *
+   * @generated from field: string uuid = 2;
+   */
+  uuid: string;
+
+  /**
+   * Its utilization, from 0 to 1.
+   *
+   * @generated from field: double utilization = 3;
+   */
+  utilization: number;
+
+  /**
+   * Its memory in use.
+   *
+   * @generated from field: uint64 memory_bytes = 4;
+   */
+  memoryBytes: bigint;
+
+  /**
+   * All its memory.
+   *
+   * @generated from field: uint64 memory_capacity_bytes = 5;
+   */
+  memoryCapacityBytes: bigint;
+
+  /**
+   * The actors and running tasks to which it is assigned; at most 100.
+   *
+   * @generated from field: repeated mobula.v1.RunningWork holders = 6;
+   */
+  holders: RunningWork[];
+};
+
+/**
+ * GPUUsage is the present state of one GPU.
+ *
+ * @generated from message mobula.v1.GPUUsage
+ */
+export declare type GPUUsageJson = {
+  /**
+   * Its position among the GPUs of its node, from 0.
+   *
+   * @generated from field: uint32 index = 1;
+   */
+  index?: number;
+
+  /**
+   * Its UUID. If it is empty, nvidia-smi does not report the GPU's load, and the three figures have no meaning.
+   *
+   * @generated from field: string uuid = 2;
+   */
+  uuid?: string;
+
+  /**
+   * Its utilization, from 0 to 1.
+   *
+   * @generated from field: double utilization = 3;
+   */
+  utilization?: number | "NaN" | "Infinity" | "-Infinity";
+
+  /**
+   * Its memory in use.
+   *
+   * @generated from field: uint64 memory_bytes = 4;
+   */
+  memoryBytes?: string;
+
+  /**
+   * All its memory.
+   *
+   * @generated from field: uint64 memory_capacity_bytes = 5;
+   */
+  memoryCapacityBytes?: string;
+
+  /**
+   * The actors and running tasks to which it is assigned; at most 100.
+   *
+   * @generated from field: repeated mobula.v1.RunningWork holders = 6;
+   */
+  holders?: RunningWorkJson[];
+};
+
+/**
+ * Describes the message mobula.v1.GPUUsage.
+ * Use `create(GPUUsageSchema)` to create a new message.
+ */
+export declare const GPUUsageSchema: GenMessage<GPUUsage, {jsonType: GPUUsageJson}>;
 
 /**
  * ActivityService summarizes the work of a node or of its cluster. No call changes anything, and no call costs more

@@ -1212,6 +1212,13 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
    * @generated from field: bool infeasible = 26;
    */
   infeasible: boolean;
+
+  /**
+   * What its last attempt has used. It is not set if that attempt was too short to be measured.
+   *
+   * @generated from field: mobula.v1.WorkUse use = 32;
+   */
+  use?: WorkUse | undefined;
 };
 
 /**
@@ -1402,6 +1409,13 @@ export declare type TaskInfoJson = {
    * @generated from field: bool infeasible = 26;
    */
   infeasible?: boolean;
+
+  /**
+   * What its last attempt has used. It is not set if that attempt was too short to be measured.
+   *
+   * @generated from field: mobula.v1.WorkUse use = 32;
+   */
+  use?: WorkUseJson;
 };
 
 /**
@@ -1409,6 +1423,132 @@ export declare type TaskInfoJson = {
  * Use `create(TaskInfoSchema)` to create a new message.
  */
 export declare const TaskInfoSchema: GenMessage<TaskInfo, {jsonType: TaskInfoJson}>;
+
+/**
+ * WorkUse is what a task or an actor has used. The node samples its process and that process's subprocesses.
+ *
+ * @generated from message mobula.v1.WorkUse
+ */
+export declare type WorkUse = Message<"mobula.v1.WorkUse"> & {
+  /**
+   * The most private memory that a sample has found, in bytes. Objects in the store and mapped files do not count.
+   *
+   * @generated from field: uint64 peak_memory_bytes = 1;
+   */
+  peakMemoryBytes: bigint;
+
+  /**
+   * The CPU time of all threads, in nanoseconds.
+   *
+   * @generated from field: int64 cpu_ns = 2;
+   */
+  cpuNs: bigint;
+
+  /**
+   * Whether other work ran in the same process at the same time. The memory is then that of the whole process, and the
+   * CPU time is an equal part of the process's.
+   *
+   * @generated from field: bool shared = 3;
+   */
+  shared: boolean;
+};
+
+/**
+ * WorkUse is what a task or an actor has used. The node samples its process and that process's subprocesses.
+ *
+ * @generated from message mobula.v1.WorkUse
+ */
+export declare type WorkUseJson = {
+  /**
+   * The most private memory that a sample has found, in bytes. Objects in the store and mapped files do not count.
+   *
+   * @generated from field: uint64 peak_memory_bytes = 1;
+   */
+  peakMemoryBytes?: string;
+
+  /**
+   * The CPU time of all threads, in nanoseconds.
+   *
+   * @generated from field: int64 cpu_ns = 2;
+   */
+  cpuNs?: string;
+
+  /**
+   * Whether other work ran in the same process at the same time. The memory is then that of the whole process, and the
+   * CPU time is an equal part of the process's.
+   *
+   * @generated from field: bool shared = 3;
+   */
+  shared?: boolean;
+};
+
+/**
+ * Describes the message mobula.v1.WorkUse.
+ * Use `create(WorkUseSchema)` to create a new message.
+ */
+export declare const WorkUseSchema: GenMessage<WorkUse, {jsonType: WorkUseJson}>;
+
+/**
+ * RunningWork names a task or an actor that a worker has.
+ *
+ * @generated from message mobula.v1.RunningWork
+ */
+export declare type RunningWork = Message<"mobula.v1.RunningWork"> & {
+  /**
+   * The task's function, or the actor's class.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * The task, 16 bytes; empty for an actor.
+   *
+   * @generated from field: bytes task_id = 2;
+   */
+  taskId: Uint8Array;
+
+  /**
+   * The actor, 16 bytes; empty for a task.
+   *
+   * @generated from field: bytes actor_id = 3;
+   */
+  actorId: Uint8Array;
+};
+
+/**
+ * RunningWork names a task or an actor that a worker has.
+ *
+ * @generated from message mobula.v1.RunningWork
+ */
+export declare type RunningWorkJson = {
+  /**
+   * The task's function, or the actor's class.
+   *
+   * @generated from field: string name = 1;
+   */
+  name?: string;
+
+  /**
+   * The task, 16 bytes; empty for an actor.
+   *
+   * @generated from field: bytes task_id = 2;
+   */
+  taskId?: string;
+
+  /**
+   * The actor, 16 bytes; empty for a task.
+   *
+   * @generated from field: bytes actor_id = 3;
+   */
+  actorId?: string;
+};
+
+/**
+ * Describes the message mobula.v1.RunningWork.
+ * Use `create(RunningWorkSchema)` to create a new message.
+ */
+export declare const RunningWorkSchema: GenMessage<RunningWork, {jsonType: RunningWorkJson}>;
 
 /**
  * ListTasksRequest asks for tasks. Filters that are set must all match.
@@ -2007,6 +2147,13 @@ export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
    * @generated from field: string runtime_env = 8;
    */
   runtimeEnv: string;
+
+  /**
+   * What its incarnations on its present node have used. It is not set until the actor has been measured.
+   *
+   * @generated from field: mobula.v1.WorkUse use = 14;
+   */
+  use?: WorkUse | undefined;
 };
 
 /**
@@ -2070,6 +2217,13 @@ export declare type ActorInfoJson = {
    * @generated from field: string runtime_env = 8;
    */
   runtimeEnv?: string;
+
+  /**
+   * What its incarnations on its present node have used. It is not set until the actor has been measured.
+   *
+   * @generated from field: mobula.v1.WorkUse use = 14;
+   */
+  use?: WorkUseJson;
 };
 
 /**
@@ -3332,6 +3486,13 @@ export declare type WorkerInfo = Message<"mobula.v1.WorkerInfo"> & {
    * @generated from field: bytes node_id = 13;
    */
   nodeId: Uint8Array;
+
+  /**
+   * The first five actors and running tasks that it has. Calls of actors are left out.
+   *
+   * @generated from field: repeated mobula.v1.RunningWork running = 14;
+   */
+  running: RunningWork[];
 };
 
 /**
@@ -3430,6 +3591,13 @@ export declare type WorkerInfoJson = {
    * @generated from field: bytes node_id = 13;
    */
   nodeId?: string;
+
+  /**
+   * The first five actors and running tasks that it has. Calls of actors are left out.
+   *
+   * @generated from field: repeated mobula.v1.RunningWork running = 14;
+   */
+  running?: RunningWorkJson[];
 };
 
 /**

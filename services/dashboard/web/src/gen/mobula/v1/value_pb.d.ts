@@ -515,6 +515,20 @@ export declare type ErrorValue = Message<"mobula.v1.ErrorValue"> & {
    * @generated from field: string detail = 19;
    */
   detail: string;
+
+  /**
+   * For OUT_OF_MEMORY: the Options.memory_limit that the work has exceeded, in bytes; 0 if the node was short of memory.
+   *
+   * @generated from field: uint64 memory_limit_bytes = 25;
+   */
+  memoryLimitBytes: bigint;
+
+  /**
+   * With memory_limit_bytes: the most memory that the work was seen to have, in bytes.
+   *
+   * @generated from field: uint64 peak_memory_bytes = 26;
+   */
+  peakMemoryBytes: bigint;
 };
 
 /**
@@ -656,6 +670,20 @@ export declare type ErrorValueJson = {
    * @generated from field: string detail = 19;
    */
   detail?: string;
+
+  /**
+   * For OUT_OF_MEMORY: the Options.memory_limit that the work has exceeded, in bytes; 0 if the node was short of memory.
+   *
+   * @generated from field: uint64 memory_limit_bytes = 25;
+   */
+  memoryLimitBytes?: string;
+
+  /**
+   * With memory_limit_bytes: the most memory that the work was seen to have, in bytes.
+   *
+   * @generated from field: uint64 peak_memory_bytes = 26;
+   */
+  peakMemoryBytes?: string;
 };
 
 /**

@@ -1,0 +1,56 @@
+"""The usage and the metrics show each GPU's load, and the actor that has it. A script stands in for nvidia-smi."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import urllib.request
+from pathlib import Path
+
+import pytest
+from support.eventually import eventually
+
+import mobula
+
+SCRIPT = Path(__file__).parents[4] / "cmd" / "mobula" / "testdata" / "nvidia-smi"
+
+
+def test_each_gpu_has_its_load_and_its_actor(binary: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "nvidia-smi").symlink_to(SCRIPT)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "1,0")
+
+    @mobula.remote(num_gpus=1)
+    class Model:
+        def device(self) -> str:
+            return os.environ["CUDA_VISIBLE_DEVICES"]
+
+    with mobula.init("local", num_cpus=1, _metrics_export_port=0) as context:
+        model = Model.remote()
+        uuid = {"0": "GPU-aa", "1": "GPU-bb"}[mobula.get(model.device.remote())]
+
+        def gpus() -> list[dict[str, object]]:
+            command = [binary, "usage", "--json", "--address", context["session_dir"]]
+            return json.loads(subprocess.check_output(command, timeout=60))["nodes"][0]["gpus"]
+
+        eventually(lambda: gpus()[0]["uuid"])
+        rows = gpus()
+        assert [(g["uuid"], g["utilization"], g["memory_bytes"]) for g in rows] == [
+            ("GPU-bb", 0.1, 2 << 30),
+            ("GPU-aa", 0.75, 1 << 30),
+        ]
+        (held,) = [g for g in rows if g["holders"]]
+        actor = model._actor_id.hex()
+        assert (held["uuid"], [h["actor_id"] for h in held["holders"]]) == (uuid, [actor])
+
+        url = f"http://127.0.0.1:{mobula.nodes()[0]['MetricsExportPort']}/metrics"
+        with urllib.request.urlopen(url, timeout=60) as response:
+            lines = response.read().decode().splitlines()
+
+    def values(name: str, *words: str) -> list[str]:
+        return [line.split()[-1] for line in lines if line.startswith(name + "{") and all(w in line for w in words)]
+
+    assert values("ray_node_gpus_utilization", 'GpuIndex="1"', "GPU-aa") == ["75"]
+    assert values("ray_node_gram_used") == ["2048", "1024"]
+    assert values("ray_node_gpu_holders", actor, f'GpuIndex="{held["index"]}"') == ["1"]

@@ -1,0 +1,126 @@
+package cgroup
+
+import (
+	"errors"
+	"os"
+	"runtime"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// niceStep is by how much a worker without a group lowers its priority. At 10, a thread of the node gets nine times as
+// much CPU time as a thread of a worker.
+const niceStep, niceMax = 10, 19
+
+// group implements Group.
+type group struct {
+	tree  *tree
+	name  string
+	limit uint64 // 0 means none
+
+	mu   sync.Mutex
+	dirs []string // see layout.workerDirs; nil while the group does not exist; guarded by mu
+}
+
+// Enter implements Group.
+func (g *group) Enter(pid int) {
+	if g.tree.prepare() == nil {
+		err := g.create(pid)
+		if err == nil || errors.Is(err, unix.ESRCH) { // The process may have exited.
+			return
+		}
+		g.tree.warn(err)
+	}
+	if g.tree.cfg.Isolate {
+		lowerPriority(pid)
+	}
+}
+
+func (g *group) create(pid int) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.dirs = g.tree.layout.workerDirs(g.name)
+	var errs []error
+	for _, dir := range g.dirs {
+		errs = append(errs, os.Mkdir(dir, dirMode))
+	}
+	errs = append(errs, g.setLimit(0), g.setCPUs(1))
+	for _, dir := range g.dirs {
+		errs = append(errs, move(pid, dir))
+	}
+	return errors.Join(errs...)
+}
+
+// SetCPUs implements Group.
+func (g *group) SetCPUs(cpus float64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.tree.warn(g.setCPUs(cpus))
+}
+
+func (g *group) setCPUs(cpus float64) error {
+	if g.dirs == nil || !g.tree.cfg.Isolate {
+		return nil
+	}
+	return g.tree.layout.version().setCPUs(g.dirs[len(g.dirs)-1], cpus)
+}
+
+// AllowShared implements Group.
+func (g *group) AllowShared(bytes uint64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.tree.warn(g.setLimit(bytes))
+}
+
+// setLimit adds the shared memory that is charged already, because a segment that the store has freed stays charged
+// until its last reader has unmapped it.
+func (g *group) setLimit(shared uint64) error {
+	if g.dirs == nil || g.limit == 0 {
+		return nil
+	}
+	v := g.tree.layout.version()
+	return v.setLimit(g.dirs[0], g.limit+shared+v.sharedBytes(g.dirs[0]))
+}
+
+// Killed implements Group.
+func (g *group) Killed() Kill {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.dirs == nil {
+		return NotKilled
+	}
+	return g.tree.layout.version().killed(g.dirs[0])
+}
+
+// Remove implements Group.
+func (g *group) Remove() Kill {
+	killed := g.Killed()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, dir := range g.dirs {
+		g.tree.warn(killAndRemove(dir))
+	}
+	g.dirs = nil
+	return killed
+}
+
+// lowerPriority puts all threads of a process group behind this process. Their new threads and subprocesses inherit
+// that priority.
+func lowerPriority(leader int) {
+	// This needs no privilege, so it fails only if the process has exited or has an even lower priority.
+	_ = unix.Setpriority(unix.PRIO_PGRP, leader, min(ownNice()+niceStep, niceMax))
+}
+
+// ownNice returns the nice value of this process.
+func ownNice() int {
+	n, err := unix.Getpriority(unix.PRIO_PROCESS, 0)
+	switch {
+	case err != nil:
+		return 0
+	case runtime.GOOS == "linux": // Its system call avoids negative results.
+		return 20 - n
+	default:
+		return n
+	}
+}

@@ -1,0 +1,154 @@
+package cgroup
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/mobula-dev/mobula/internal/machine"
+)
+
+const (
+	subtreeFile = "cgroup.subtree_control"
+	// threadWeight is the weight of an ordinary thread or group, and weightMax is the largest weight.
+	threadWeight, weightMax = 100, 10_000
+	// cpuWeight is the weight of one CPU among the node's groups. It tells 0.025 to 250 CPUs apart.
+	cpuWeight = 40
+)
+
+// version2 implements version. All controllers share one hierarchy. A group other than the root can give controllers to
+// the groups below it only while it has no processes itself.
+type version2 struct{ layout }
+
+// base returns the group in which the node has its directory.
+func (v version2) base() string { return filepath.Dir(v.Memory) }
+
+// controllers returns the controllers that the node needs, each after a prefix.
+func (v version2) controllers(prefix string) string {
+	if v.CPU == "" {
+		return prefix + "memory"
+	}
+	return prefix + "memory " + prefix + "cpu"
+}
+
+// isRoot reports whether the base is the root of the machine's hierarchy.
+func (v version2) isRoot() bool { return len(words(v.base(), "cgroup.type")) == 0 }
+
+func (v version2) check(cfg Config) error {
+	base := v.base()
+	if err := mayWrite(base); err != nil {
+		return err
+	}
+	for name := range strings.FieldsSeq(v.controllers("")) {
+		if !slices.Contains(words(base, "cgroup.controllers"), name) {
+			return fmt.Errorf("%s is not a group of version 2 with the controller %s", base, name)
+		}
+	}
+	// The option of one task is no reason to move the user's shell.
+	if !cfg.Isolate && !v.isRoot() && slices.ContainsFunc(members(base), isForeign) {
+		return fmt.Errorf("%s also has other processes than the node's, which only resource isolation moves", base)
+	}
+	return nil
+}
+
+// isForeign reports whether a process is neither this process nor one of its descendants, and has not exited.
+func isForeign(pid int) bool {
+	m := machine.This()
+	for pid != os.Getpid() {
+		if pid == 0 {
+			return true
+		}
+		var alive bool
+		if pid, alive = m.Parent(pid); !alive {
+			return false
+		}
+	}
+	return false
+}
+
+func (v version2) arrange(cfg Config) error {
+	top := v.Memory
+	node, others, workers := filepath.Join(
+		top,
+		nodeName,
+	), filepath.Join(
+		top,
+		othersName,
+	), filepath.Join(
+		top,
+		workersName,
+	)
+	err := cmp.Or(os.Mkdir(node, dirMode), os.Mkdir(others, dirMode), os.Mkdir(workers, dirMode))
+	if err == nil && (cfg.Isolate || !v.isRoot()) {
+		err = move(os.Getpid(), node)
+	}
+	if err == nil && !v.isRoot() {
+		err = moveAll(v.base(), others)
+	}
+	for _, dir := range []string{v.base(), top, workers} {
+		if err == nil {
+			err = write(dir, subtreeFile, v.controllers("+"))
+		}
+	}
+	if err != nil || !cfg.Isolate {
+		return err
+	}
+	return cmp.Or(
+		write(top, "cpu.weight", int(min(threadWeight*cfg.CPUs, weightMax))),
+		v.setCPUs(node, cfg.ReservedCPUs),
+		v.setCPUs(others, 1),
+		v.setCPUs(workers, cfg.CPUs-cfg.ReservedCPUs),
+		write(top, "memory.min", cfg.ReservedBytes),
+		write(node, "memory.min", cfg.ReservedBytes),
+		write(workers, "memory.max", cfg.MemoryBytes-cfg.ReservedBytes),
+	)
+}
+
+func (v version2) leave() error {
+	node, others := filepath.Join(v.Memory, nodeName), filepath.Join(v.Memory, othersName)
+	moveBack := func() error { return cmp.Or(moveAll(others, v.base()), moveAll(node, v.Home)) }
+	if err := moveBack(); !errors.Is(err, unix.EBUSY) {
+		return err
+	}
+	// The base had processes, so it had no controllers for its groups before arrange.
+	for _, dir := range []string{v.Memory, v.base()} {
+		if err := write(dir, subtreeFile, v.controllers("-")); err != nil {
+			return err
+		}
+	}
+	return moveBack()
+}
+
+// setLimit also forbids swapping, because the group would swap instead of reaching its limit. It makes the kernel kill
+// the whole group, so that a worker does not wait for a killed subprocess.
+func (version2) setLimit(dir string, bytes uint64) error {
+	swap := write(dir, "memory.swap.max", 0)
+	if errors.Is(swap, fs.ErrNotExist) { // The kernel has no swap.
+		swap = nil
+	}
+	return errors.Join(write(dir, "memory.max", bytes), write(dir, "memory.oom.group", 1), swap)
+}
+
+func (version2) setCPUs(dir string, cpus float64) error {
+	return write(dir, "cpu.weight", int(min(max(cpuWeight*cpus, 1), weightMax)))
+}
+
+func (version2) sharedBytes(dir string) uint64 { return counter(dir, "memory.stat", "shmem") }
+
+func (version2) killed(dir string) Kill {
+	switch {
+	case counter(dir, "memory.events", "oom_kill") == 0:
+		return NotKilled
+	case counter(dir, "memory.events", "oom") == 0:
+		return MemoryShort
+	default:
+		return OverLimit
+	}
+}
