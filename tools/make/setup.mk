@@ -81,7 +81,8 @@ DEBIAN_slurm := munge slurmctld slurmd slurm-client uuid-runtime
 DEBIAN_deploy := prometheus systemd
 DEBIAN_gvisor := runsc
 DEBIAN_postgres := postgresql
-.bin/slurm.built .bin/deploy.built .bin/gvisor.built .bin/postgres.built: .bin/%.built: tools/unpack-debian.sh
+DEBIAN_vm := qemu-system-x86 linux-image-cloud-amd64 busybox-static
+.bin/slurm.built .bin/deploy.built .bin/gvisor.built .bin/postgres.built .bin/vm.built: .bin/%.built: tools/unpack-debian.sh
 	@echo "==> unpack Debian's $(DEBIAN_$*) (once)"
 	@tools/unpack-debian.sh .bin/$* $(DEBIAN_$*)
 	@touch $@

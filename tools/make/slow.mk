@@ -183,6 +183,11 @@ postgres-test: .bin/gotestsum.built .bin/postgres.built ## Test examples/postgre
 gvisor-test: python typescript .bin/gvisor.built ## Run programs under gVisor. It needs root and Debian.
 	@$(call pytest-in,.venv,PATH="$(CURDIR)/.bin/gvisor/usr/bin:$$PATH") -m '$(HEAVY)' tests/gvisor/test_gvisor.py
 
+.PHONY: cgroup2-test
+cgroup2-test: .bin/vm.built ## Test control groups of version 2 in a virtual machine with Debian's kernel. It needs Debian on x86-64.
+	@echo "==> go test in a virtual machine: control groups of version 2"
+	@tests/greedy/vm.sh .bin/vm
+
 # Each of the older interpreters also covers one variation of the client, which saves three runs of the suite.
 # The tests that a variation leaves out then run without it, so that every interpreter runs every test.
 VARIATION_3.11 = MOBULA_PURE_PYTHON=1 $(PYTEST)
