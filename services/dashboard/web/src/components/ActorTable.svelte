@@ -1,6 +1,6 @@
 <script lang="ts">
 import type { ActorInfoJson, ListActorsResponseJson } from "../gen/mobula/v1/state_pb";
-import { count, num, resources, shortName, time } from "../lib/format";
+import { count, duration, num, resources, shortName, size, time } from "../lib/format";
 import ActorStatus from "./ActorStatus.svelte";
 import Id from "./Id.svelte";
 import Table from "./Table.svelte";
@@ -32,6 +32,8 @@ function cause(message = ""): string {
     { name: "Running", value: (actor) => num(actor.runningCalls), format: count },
     { name: "Waiting", value: (actor) => num(actor.waitingCalls), format: count },
     { name: "Restarts", value: (actor) => num(actor.record?.restarts), format: count },
+    { name: "Peak memory", value: (actor) => actor.use && num(actor.use.peakMemoryBytes), format: size },
+    { name: "CPU time", value: (actor) => actor.use && num(actor.use.cpuNs), format: duration },
     { name: "Created", value: (actor) => num(actor.record?.createdUnixNs), format: time },
     { name: "Resources", value: (actor) => resources(actor.resources), hidden: !list.actors?.some((actor) => resources(actor.resources)) },
     { name: "Worker", cell: worker },

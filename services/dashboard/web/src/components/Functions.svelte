@@ -1,10 +1,11 @@
 <!-- The progress of a job by function. The user's functions come first. A count links to the list of its tasks. -->
 <script lang="ts">
-import type { JobProgressJson, FunctionProgressJson as Row } from "../gen/mobula/v1/activity_pb";
-import { count, duration, figure, num, shortName } from "../lib/format";
+import type { JobProgressJson, OveruseJson, FunctionProgressJson as Row } from "../gen/mobula/v1/activity_pb";
+import { count, duration, figure, num, shortName, size } from "../lib/format";
 import { hex } from "../lib/ids";
 import { isInternal } from "../lib/libraries";
 import { href } from "../lib/router.svelte";
+import Notice from "./Notice.svelte";
 import Progress from "./Progress.svelte";
 import Table from "./Table.svelte";
 
@@ -19,6 +20,15 @@ const {
 const tasks = (row: Row, state = "") =>
   href("tasks", { job: hex(job.jobId), function: row.function === "(other)" ? "" : row.function, state });
 const timing = (ns: string | undefined) => (ns ? num(ns) : undefined);
+const excess = (row: Row, of: OveruseJson | undefined, what: string, format: (value: number) => string) =>
+  of
+    ? `${shortName(row.function)} used ${format(num(of.used))} ${what}, and requests ${of.requested ? format(num(of.requested)) : "none"}.`
+    : [];
+const overuse = $derived(
+  job.functions?.flatMap((row) =>
+    [excess(row, row.memoryOveruse, "of memory", size), excess(row, row.cpuOveruse, "CPUs", figure)].flat(),
+  ) ?? [],
+);
 </script>
 
 {#snippet name(row: Row)}
@@ -54,8 +64,10 @@ const timing = (ns: string | undefined) => (ns ? num(ns) : undefined);
     { name: "Median", value: (row) => timing(row.medianNs), format: duration },
     { name: "95%", value: (row) => timing(row.p95Ns), format: duration },
     { name: "Longest", value: (row) => timing(row.maxNs), format: duration },
+    { name: "Peak memory", value: (row) => num(row.peakMemoryBytes) || undefined, format: size, hidden: !job.total?.peakMemoryBytes },
   ]}
 />
+{#if overuse.length}<Notice tone="warn">Far more than requested: {overuse.join(" ")}</Notice>{/if}
 
 <style>
   .count {

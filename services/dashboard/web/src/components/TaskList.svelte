@@ -1,7 +1,7 @@
 <!-- The newest tasks that match. A node scans all its objects for this list, so it is loaded again only when the user asks. -->
 <script lang="ts">
 import type { ListTasksRequestJson, TaskInfoJson } from "../gen/mobula/v1/state_pb";
-import { duration, flags, num, shortName, time, words } from "../lib/format";
+import { duration, flags, num, shortName, size, time, words } from "../lib/format";
 import { hex } from "../lib/ids";
 import { poll, useSource } from "../lib/query.svelte";
 import { CLUSTER } from "../source/methods";
@@ -74,6 +74,8 @@ function runTime(task: TaskInfoJson): number | undefined {
           { name: "Submitted", value: (task) => num(task.submittedUnixNs), format: time },
           { name: "Wait time", value: waitTime, format: duration },
           { name: "Run time", value: runTime, format: duration },
+          { name: "CPU time", value: (task) => task.use && num(task.use.cpuNs), format: duration },
+          { name: "Peak memory", value: (task) => task.use && num(task.use.peakMemoryBytes), format: size },
           { name: "Attempt", value: (task) => task.attempt, format: String },
           { name: "Worker", cell: worker },
           { name: "Node", cell: node },

@@ -13,6 +13,7 @@ import Id from "../components/Id.svelte";
 import Log from "../components/Log.svelte";
 import Notice from "../components/Notice.svelte";
 import TaskList from "../components/TaskList.svelte";
+import Use from "../components/Use.svelte";
 import { count, labels, resources, shortName, time } from "../lib/format";
 import { base64, short } from "../lib/ids";
 import { query, useSource } from "../lib/query.svelte";
@@ -53,6 +54,7 @@ let allowRestart = $state(false);
       <Fact label="Created" text={time(record.createdUnixNs)} />
       <Fact label="Died" text={time(record.endedUnixNs)} />
       <Fact label="Resources" text={resources(actor.resources)} />
+      <Use of={actor.use} />
       <Fact label="Call site" text={actor.callSite} />
       <Fact label="Labels" text={labels(actor.labels)} />
       {#if actor.runtimeEnv}<Fact label="Runtime environment"><code>{actor.runtimeEnv}</code></Fact>{/if}

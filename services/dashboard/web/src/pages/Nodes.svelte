@@ -2,10 +2,12 @@
 import Answer from "../components/Answer.svelte";
 import Autoscaler from "../components/Autoscaler.svelte";
 import Card from "../components/Card.svelte";
+import Gpus from "../components/Gpus.svelte";
 import Heading from "../components/Heading.svelte";
 import Id from "../components/Id.svelte";
 import IdFilters from "../components/IdFilters.svelte";
 import NodeTile from "../components/NodeTile.svelte";
+import Running from "../components/Running.svelte";
 import Select from "../components/Select.svelte";
 import Status from "../components/Status.svelte";
 import Table from "../components/Table.svelte";
@@ -61,6 +63,7 @@ function bundles({ info }: PlacementGroupRowJson): string {
 
 {#snippet pid(worker: WorkerInfoJson)}<Id kind="worker" id={worker.workerId} label={worker.pid} />{/snippet}
 {#snippet workerState(worker: WorkerInfoJson)}<Status of={worker.state} />{/snippet}
+{#snippet runs(worker: WorkerInfoJson)}<Running work={worker.running} />{/snippet}
 {#snippet job(row: { jobId?: string })}<Id kind="job" id={row.jobId} />{/snippet}
 {#snippet node(worker: WorkerInfoJson)}<Id kind="node" id={worker.nodeId} />{/snippet}
 {#snippet group({ info }: PlacementGroupRowJson)}<Id kind="group" id={info?.placementGroupId} label={info?.name} />{/snippet}
@@ -98,6 +101,8 @@ function bundles({ info }: PlacementGroupRowJson): string {
   </Answer>
 </Card>
 
+<Gpus nodes={(usage.data?.nodes ?? []).filter((row) => chosen(row.nodeId))} />
+
 {#if waiting.data?.autoscaler}<Autoscaler of={waiting.data.autoscaler} now={num(waiting.data.unixNs)} />{/if}
 
 <Card title="Use over time" command={["usage", route.param("span") === "day" && "--day", ...flags({ node: route.param("node") })]}>
@@ -134,6 +139,7 @@ function bundles({ info }: PlacementGroupRowJson): string {
         columns={[
           { name: "Process", value: (worker) => worker.pid, cell: pid },
           { name: "State", value: (worker) => worker.state, cell: workerState },
+          { name: "Runs", value: (worker) => worker.running?.[0]?.name, cell: runs },
           { name: "Language", value: (worker) => language(worker.language) },
           { name: "Job", cell: job },
           { name: "Node", cell: node },

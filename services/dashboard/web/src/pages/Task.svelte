@@ -14,6 +14,7 @@ import Id from "../components/Id.svelte";
 import Log from "../components/Log.svelte";
 import Phases from "../components/Phases.svelte";
 import Status from "../components/Status.svelte";
+import Use from "../components/Use.svelte";
 import { labels, language, resources, shortName, time } from "../lib/format";
 import { base64, short } from "../lib/ids";
 import { query, useSource } from "../lib/query.svelte";
@@ -58,6 +59,7 @@ let force = $state(false);
       <Fact label="Submitted" text={time(task.submittedUnixNs)} />
       <Fact label="Attempt" text={task.attempt} />
       <Fact label="Resources" text={resources(task.resources)} />
+      <Use of={task.use} />
       <Fact label="Function" text={`${task.function} (${language(task.language)})`} />
       <Fact label="Call site" text={task.callSite} />
       <Fact label="Labels" text={labels(task.labels)} />

@@ -7,6 +7,7 @@ import Facts from "../components/Facts.svelte";
 import Heading from "../components/Heading.svelte";
 import Id from "../components/Id.svelte";
 import Log from "../components/Log.svelte";
+import Running from "../components/Running.svelte";
 import Status from "../components/Status.svelte";
 import TaskList from "../components/TaskList.svelte";
 import { count, language, time, words } from "../lib/format";
@@ -29,6 +30,7 @@ const worker = $derived(answer.data?.workers?.[0]);
       <Fact label="Job"><Id kind="job" id={worker.jobId} /></Fact>
       <Fact label="Node"><Id kind="node" id={worker.nodeId} /></Fact>
       <Fact label="Language" text={language(worker.language)} />
+      {#if worker.running}<Fact label="Runs"><Running work={worker.running} /></Fact>{/if}
       <Fact label="Tasks" text={count(worker.tasks)} />
       <Fact label="Actors" text={count(worker.actors)} />
       <Fact label="Started" text={time(worker.startedUnixNs)} />
