@@ -344,12 +344,12 @@ func TestAShortageKillsTheLeakingActorAndNotTheSmallOnesThatCouldRestart(t *test
 	}
 	leaking := NewTenantRemote(ctx)
 	var err error
+	// The leak stops between the threshold and the limit, so that the kernel does not act.
+	for taken := 0; err == nil && used() < 1300<<20 && taken < 1300; taken += 32 {
+		_, err = leaking.TakeRemote(ctx, 32).Get(ctx)
+	}
 	wait.Until(t, "the leaking actor has died", func() bool {
-		step := 32
-		if used() > 1300<<20 { // The leak pauses between the threshold and the limit, so that the kernel does not act.
-			step = 0
-		}
-		_, err = leaking.TakeRemote(ctx, step).Get(ctx)
+		_, err = leaking.TakeRemote(ctx, 0).Get(ctx)
 		return err != nil
 	})
 	if !strings.Contains(
