@@ -117,6 +117,14 @@ func TestATaskOverItsLimitFailsAloneAndIsNotRetried(t *testing.T) {
 		if got := harness.Get(t, neighbour.TakeRemote(ctx, 0)); got != pid {
 			t.Errorf("the neighbour has moved from process %d to %d", pid, got)
 		}
+		failed, err := mobula.ListTasks(ctx, mobula.Filter{State: "FAILED"})
+		if err != nil || len(failed) != 1 || failed[0].Use.PeakMemory != uint64(e.PeakMemory) {
+			t.Errorf("the failed tasks are %+v, with the error %v", failed, err)
+		}
+		wait.Until(t, "the neighbour is listed with its memory", func() bool {
+			actors, _ := mobula.ListActors(ctx, mobula.Filter{State: "ALIVE"})
+			return len(actors) == 1 && actors[0].Use.PeakMemory > 0
+		})
 	})
 }
 

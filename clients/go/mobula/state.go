@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -48,6 +49,8 @@ type ActorStatus struct {
 	Restarts int
 	// DeathCause says why a dead actor has died.
 	DeathCause string
+	// Use is what the actor has used on its present node.
+	Use Use
 }
 
 // TaskStatus describes a task or a method call.
@@ -66,6 +69,23 @@ type TaskStatus struct {
 	Attempt int
 	// Error says why a failed task has failed.
 	Error string
+	// Use is what the latest attempt has used.
+	Use Use
+}
+
+// Use is what a task or an actor has used. The node samples it, so it may be zero for a short task.
+type Use struct {
+	// PeakMemory is the most private memory of its process and that process's subprocesses, in bytes.
+	PeakMemory uint64
+	// CPUTime is the CPU time of all threads.
+	CPUTime time.Duration
+	// Shared says that other work ran in the same process. PeakMemory is then that of the whole process, and CPUTime is
+	// an equal part.
+	Shared bool
+}
+
+func useOf(m *mobulav1.WorkUse) Use {
+	return Use{PeakMemory: m.GetPeakMemoryBytes(), CPUTime: time.Duration(m.GetCpuNs()), Shared: m.GetShared()}
 }
 
 // Filter selects actors or tasks. A row must match all fields that are set, so the zero Filter selects everything in
@@ -187,6 +207,7 @@ func ListActors(ctx context.Context, f Filter) ([]ActorStatus, error) {
 				Labels:     a.GetLabels(),
 				Restarts:   int(r.GetRestarts()),
 				DeathCause: r.GetCause().GetMessage(),
+				Use:        useOf(a.GetUse()),
 			})
 		}
 		return len(actors)
@@ -225,6 +246,7 @@ func ListTasks(ctx context.Context, f Filter) ([]TaskStatus, error) {
 				Labels:   t.GetLabels(),
 				Attempt:  int(t.GetAttempt()),
 				Error:    t.GetError(),
+				Use:      useOf(t.GetUse()),
 			})
 		}
 		return len(tasks)

@@ -12,7 +12,7 @@ import {
 
 import { session } from "./calls.js";
 import { MobulaError } from "./errors.js";
-import type { Coverage } from "./gen/mobula/v1/state_pb.js";
+import type { Coverage, WorkUse } from "./gen/mobula/v1/state_pb.js";
 import { UNITS } from "./numbers.js";
 import { invalid, refuseUnknown } from "./options.js";
 import { countdown, type WaitOptions } from "./session.js";
@@ -49,6 +49,10 @@ export interface ActorInfo {
   readonly nodeId: string;
   readonly jobId: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** The most private memory that the node's samples have found, in bytes. It is absent before the first sample. */
+  readonly peakMemory?: number;
+  /** The CPU time of all threads. It is absent before the first sample. */
+  readonly cpuTimeMs?: number;
 }
 
 /** A task. Fields that do not apply are empty strings. */
@@ -68,6 +72,10 @@ export interface TaskInfo {
   readonly nodeId: string;
   readonly jobId: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** The most private memory that the node's samples have found, in bytes. It is absent before the first sample. */
+  readonly peakMemory?: number;
+  /** The CPU time of all threads. It is absent before the first sample. */
+  readonly cpuTimeMs?: number;
 }
 
 /** Options of a list of actors or tasks. */
@@ -163,7 +171,7 @@ export async function listActors(options: ListOptions<ActorInfo["state"]> = {}):
     (page) => page.actors,
     options,
   );
-  return actors.map(({ record, labels }) => ({
+  return actors.map(({ record, labels, use }) => ({
     id: hex(record?.actorId),
     state: nameOf(ACTOR_STATES, record?.status),
     className: record?.class ?? "",
@@ -173,6 +181,7 @@ export async function listActors(options: ListOptions<ActorInfo["state"]> = {}):
     nodeId: hex(record?.node?.nodeId),
     jobId: hex(record?.jobId),
     labels,
+    ...useOf(use),
   }));
 }
 
@@ -202,7 +211,12 @@ export async function listTasks(options: ListOptions<TaskInfo["state"]> = {}): P
     nodeId: hex(task.nodeId),
     jobId: hex(task.jobId),
     labels: task.labels,
+    ...useOf(task.use),
   }));
+}
+
+function useOf(use: WorkUse | undefined): Pick<TaskInfo, "peakMemory" | "cpuTimeMs"> {
+  return use ? { peakMemory: Number(use.peakMemoryBytes), cpuTimeMs: Number(use.cpuNs) / 1e6 } : {};
 }
 
 function filterOf(options: ListOptions<string>, states: readonly string[]): { jobId: Uint8Array; state: number } {

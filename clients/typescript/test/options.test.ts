@@ -127,4 +127,7 @@ test("a task over its memory limit fails with its peak and its limit", async () 
     assert.deepEqual([error.code, error.memoryLimit], ["OUT_OF_MEMORY", memoryLimit]);
     return (error.peakMemory ?? 0) >= memoryLimit;
   });
+  if (process.env.MOBULA_PORTABLE) return;
+  const task = (await mobula.listTasks({ state: "failed" })).find(({ error }) => error.includes("memory limit"));
+  assert.ok((task?.peakMemory ?? 0) >= memoryLimit, JSON.stringify(task));
 });

@@ -17,6 +17,7 @@ from support.eventually import eventually
 
 import mobula
 from mobula.exceptions import OutOfMemoryError
+from mobula.util import state
 
 MIB = 1 << 20
 LIMIT = 256 * MIB
@@ -51,6 +52,7 @@ def test_a_task_over_its_limit_fails_with_its_peak_and_its_limit(binary: str) ->
         assert LIMIT <= error.peak_memory < 600 * MIB
     (task,) = [task for task in listed(binary, "tasks") if "memory limit" in task["error"] and "hog" in task["error"]]
     assert (task["attempt"], task["peak_memory_bytes"]) == (1, raised.value.peak_memory)
+    assert raised.value.peak_memory in [row.peak_memory_bytes for row in state.list_tasks()]
 
 
 def test_the_subprocesses_of_a_task_count() -> None:
@@ -110,6 +112,7 @@ def test_a_leaking_actor_shows_its_peak_and_dies_alone(binary: str) -> None:
             a["name"] == "leaky" and (a["peak_memory_bytes"] or 0) > 100 * MIB for a in listed(binary, "actors")
         )
     )
+    assert state.list_actors(filters=[("name", "=", "leaky")])[0].peak_memory_bytes > 100 * MIB
     assert sum(work["name"].endswith("Leaky") for w in listed(binary, "workers") for work in w["running"]) == 2
     with pytest.raises(OutOfMemoryError) as raised:
         mobula.get(leaky.leak.remote(300, 3600), timeout=60)

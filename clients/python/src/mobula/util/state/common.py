@@ -51,6 +51,7 @@ class ActorState(_Row):
     """An actor. ``state`` is PENDING_CREATION, ALIVE, RESTARTING or DEAD.
 
     ``death_cause["actor_died_error_context"]["error_message"]`` says why a dead actor died.
+    ``peak_memory_bytes`` and ``cpu_time_ms`` come from the node's samples, and are None before the first one.
     """
 
     actor_id: str
@@ -76,6 +77,8 @@ class ActorState(_Row):
     num_restarts_due_to_node_preemption: int = 0
     label_selector: dict[str, str] | None = None
     fallback_strategy: list[Any] | None = None
+    peak_memory_bytes: int | None = None
+    cpu_time_ms: int | None = None
 
 
 @dataclass
@@ -85,6 +88,7 @@ class TaskState(_Row):
     ``state`` is PENDING_ARGS_AVAIL, PENDING_NODE_ASSIGNMENT, RUNNING, RUNNING_IN_RAY_GET, FINISHED or FAILED.
 
     ``events`` lists the task's states so far, each with its start time: ``{"state": …, "created_ms": …}``.
+    ``peak_memory_bytes`` and ``cpu_time_ms`` come from the node's samples, so they may be None for a short task.
     """
 
     task_id: str
@@ -116,6 +120,8 @@ class TaskState(_Row):
     is_debugger_paused: bool | None = None
     label_selector: dict[str, str] | None = None
     fallback_strategy: list[Any] | None = None
+    peak_memory_bytes: int | None = None
+    cpu_time_ms: int | None = None
 
 
 @dataclass

@@ -98,6 +98,8 @@ def actor_row(a: state_pb2.ActorInfo) -> ActorState:
         required_resources=quantities(a.resources),
         placement_group_id=a.placement_group_id.hex() or None,
         serialized_runtime_env=a.runtime_env or "{}",
+        peak_memory_bytes=a.use.peak_memory_bytes if a.HasField("use") else None,
+        cpu_time_ms=a.use.cpu_ns // MS if a.HasField("use") else None,
     )
 
 
@@ -136,6 +138,8 @@ def task_row(t: state_pb2.TaskInfo, here: str | None = None) -> TaskState:
         placement_group_id=t.placement_group_id.hex() or None,
         runtime_env_info={"serialized_runtime_env": t.runtime_env or "{}"},
         events=[{"state": name, "created_ms": at / MS} for name, at in events if at],
+        peak_memory_bytes=t.use.peak_memory_bytes if t.HasField("use") else None,
+        cpu_time_ms=t.use.cpu_ns // MS if t.HasField("use") else None,
     )
 
 
