@@ -17,10 +17,11 @@ from typing import Any
 import mobula
 from mobula import ActorHandle, ObjectRef
 from mobula._library_api.capacity import node_groups
+from mobula._library_api.deaths import is_lost
 from mobula._library_api.local_node import find_binary, long_running_address
 from mobula._library_api.ray_options import ray_keywords, unsupported
 from mobula._library_api.runtime import gateway, needs_init
-from mobula.exceptions import RayActorError, RayTaskError
+from mobula.exceptions import RayError, RayTaskError
 from mobula.serve import _actors, _local, _rays_serve, _router, _store
 from mobula.serve._context import ReplicaContext
 from mobula.serve._controller import NOT_RUNNING, create_controller
@@ -79,8 +80,8 @@ def call(method: str, *args: object, starts: bool = False) -> Any:
             return _rays_serve.shutdown()
         try:
             return answer(getattr(controller, method).remote(*args))
-        except RayActorError as e:
-            if isinstance(e, RayTaskError) or (deaths := deaths + 1) > _CONTROLLER_DEATHS_MAX:
+        except RayError as e:
+            if not is_lost(e) or (deaths := deaths + 1) > _CONTROLLER_DEATHS_MAX:
                 raise
         time.sleep(0.2)
 

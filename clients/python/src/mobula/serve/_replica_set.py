@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 import mobula
 from mobula import ActorHandle, get_runtime_context
+from mobula._library_api.deaths import is_lost
 from mobula._library_api.runtime import process
-from mobula.exceptions import RayActorError, RayError, RayTaskError
+from mobula.exceptions import RayError, RayTaskError
 from mobula.serve import _actors
 from mobula.serve._applications import identify, options_of
 from mobula.serve._controller_state import Phase, Replica, State
@@ -163,10 +164,6 @@ def _build(entry: ApplicationEntry, revision: str) -> tuple[list[DeploymentSpec]
 def describe(error: BaseException) -> str:
     """Returns the text of an error, with the user's exception in its first line."""
     return f"{type(error.cause).__name__}: {error.cause}\n{error}" if isinstance(error, RayTaskError) else str(error)
-
-
-def _is_death(error: BaseException) -> bool:
-    return isinstance(error, RayActorError) and not isinstance(error, RayTaskError)
 
 
 async def find_launcher(name: str) -> ActorHandle[Any]:
@@ -360,7 +357,7 @@ class ReplicaSet:
                     await self._check_health(actor, period_s)
                 failures.clear()
             except (RayError, TimeoutError) as e:
-                if isinstance(e, RayActorError) and _is_death(e):
+                if isinstance(e, RayError) and is_lost(e):
                     if (found := await self._find_alive(replica)) is None:
                         del self._actors[replica.id]
                         return e.error.message if e.error else str(e)

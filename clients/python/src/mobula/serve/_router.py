@@ -22,10 +22,11 @@ from typing import TYPE_CHECKING, Any
 import mobula
 from mobula import ActorHandle, ObjectRefGenerator
 from mobula._library_api.calls import call_soon
+from mobula._library_api.deaths import is_lost
 from mobula._library_api.display_names import named_method
 from mobula._library_api.runtime import process, session, successor
 from mobula._library_api.status import traffic
-from mobula.exceptions import RayActorError, RayError, RayTaskError, TaskCancelledError
+from mobula.exceptions import RayError, TaskCancelledError
 from mobula.serve import _actors, _child_calls, _store
 from mobula.serve._context import Request
 from mobula.serve._specs import Table, key_of
@@ -280,8 +281,7 @@ class Router:
 
     def _ended(self, call: Call, replica: ActorHandle[Any], attempt: Future[Any]) -> None:
         error = attempt.exception()
-        # else it is an actor that the replica called
-        died = isinstance(error, RayActorError) and not isinstance(error, RayTaskError)
+        died = is_lost(error)
         missed = isinstance(error, ReplicaUnavailableError) or (
             died and isinstance(error, RayError) and error.execution == "not executed"
         )

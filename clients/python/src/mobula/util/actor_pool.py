@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
 
 import mobula
+from mobula._library_api.deaths import has_died
 from mobula.util.outcomes import error_of
 
 V = TypeVar("V")
@@ -169,4 +170,4 @@ class ActorPool:
 
 def _died(ref: Any) -> bool:
     """Reports whether a finished call has failed because its actor is permanently dead."""
-    return isinstance(error_of(ref), mobula.exceptions.ActorDiedError)
+    return has_died(error_of(ref))
