@@ -85,6 +85,8 @@ type Borrowed interface {
 	Found() *mobulav1.ActorFound
 	// Detached reports whether a lookup has found that the object is the handle of a detached actor.
 	Detached() bool
+	// TakenOver reports whether the owner is gone, and this node serves its own copy of the value.
+	TakenOver() bool
 }
 
 // TaskPort is about the tasks that come from a peer, go to a peer, or may have to run again after a peer is lost.

@@ -41,7 +41,7 @@ func (ex *Explainer) Explain(subject []byte, ownedOnly bool) stateapi.Explanatio
 		oid = id.Task(subject).Object(0)
 	}
 	o := ex.Dir.Lookup(oid)
-	if ownedOnly && o != nil && ownedByPeer(o) {
+	if ownedOnly && o != nil && ownedByPeer(ex.Shared, o) {
 		return e.Explanation
 	}
 	a, ofTask := ex.actors.Get(oid.Task()), len(subject) == id.TaskSize

@@ -68,7 +68,7 @@ func (in *Inspector) Memory(ctx context.Context, jobID []byte) (*mobulav1.Summar
 // addObject adds an object that has a value. Its owner counts its size, and the node with its primary copy counts what
 // is spilled and pinned.
 func (in *Inspector) addObject(sums *memorySums, j *kernel.Job, o *ownership.Object) {
-	v, key := o.Value(), siteKey{job: j, borrowed: ownedByPeer(o)}
+	v, key := o.Value(), siteKey{job: j, borrowed: ownedByPeer(in.Shared, o)}
 	var disk, pinned uint64
 	if v.Stored && in.IsLocal(o.ID) {
 		stored, _ := in.Store.Lookup(o.ID) // A value that is not in the store is neither spilled nor pinned.

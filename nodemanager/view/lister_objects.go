@@ -18,7 +18,7 @@ const holdersMax = 100
 func (ls *Lister) Objects(ctx context.Context, visit func(stateapi.Object), pause func()) error {
 	return kernel.Scan(ctx, ls.Loop, ls.Dir.All(), kernel.ScanPiece, func(o *ownership.Object) {
 		x := stateapi.Object{
-			Entry: stateapi.Entry{ID: o.ID[:], Item: o}, State: objectState(o), OwnedByPeer: ownedByPeer(o),
+			Entry: stateapi.Entry{ID: o.ID[:], Item: o}, State: objectState(o), OwnedByPeer: ownedByPeer(ls.Shared, o),
 		}
 		if v := o.Value(); v != nil {
 			x.SizeBytes = v.Size
@@ -55,15 +55,19 @@ func (ls *Lister) Copy(oid id.Object) *mobulav1.ObjectInfo {
 }
 
 // ownedByPeer reports whether a peer owns an object. In a list of the whole cluster, that peer provides the object's
-// row.
-func ownedByPeer(o *ownership.Object) bool {
+// row. A large value that has outlived its owner is listed by the node that serves it.
+func ownedByPeer(sh *kernel.Shared, o *ownership.Object) bool {
+	large := o.Value() != nil && o.Value().Stored
+	isForwarded := func(t *kernel.Task) bool {
+		return t.ForwardedHere() && (!large || t.From.Link.Session != nil || sh.Cluster.Objects.Lender(o) != nil)
+	}
 	switch m := o.Producer.(type) {
 	case kernel.Borrowed:
-		return true
+		return !large || !m.TakenOver()
 	case *kernel.Task:
-		return m.ForwardedHere()
+		return isForwarded(m)
 	case *kernel.Item:
-		return m.Task.ForwardedHere()
+		return isForwarded(m.Task)
 	default:
 		return false
 	}

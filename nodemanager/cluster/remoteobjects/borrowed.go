@@ -61,6 +61,9 @@ func (b *Borrowed) Found() *mobulav1.ActorFound { return b.found }
 // Detached implements kernel.Borrowed.
 func (b *Borrowed) Detached() bool { return b.Name != nil }
 
+// TakenOver implements kernel.Borrowed.
+func (b *Borrowed) TakenOver() bool { return b.takenOver }
+
 // NoteFound records what a lookup has said about the actor whose handle the object is.
 func (b *Borrowed) NoteFound(found *mobulav1.ActorFound) { b.found = found }
 

@@ -9,6 +9,7 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import pytest
 from support.eventually import eventually
@@ -17,6 +18,7 @@ import mobula
 from mobula._program.node import find_binary
 from mobula.cluster_utils import Cluster, ClusterNode
 from mobula.util import state
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
 
 @pytest.fixture
@@ -142,6 +144,36 @@ def test_a_drain_ends_while_a_restartable_actor_keeps_returning_large_values(clu
             mobula.wait(results[-1:], fetch_local=False)
     assert draining.result().returncode == 0, draining.result().stderr
     assert [len(value) for value in mobula.get(results)] == [500_000] * len(results)
+
+
+@pytest.mark.parametrize("computed_on", ["owner", "relay"])
+def test_a_drained_owner_leaves_its_large_result_listed_and_repeatable(cluster: Cluster, computed_on: str) -> None:
+    owner = cluster.add_node(num_cpus=1, resources={"owner": 1})
+    relay = cluster.add_node(num_cpus=1, resources={"relay": 1})
+    where = {"owner": owner, "relay": relay}[computed_on].node_id
+
+    @mobula.remote(num_cpus=0, resources={"relay": 1})
+    class Keeper:
+        def keep(self, refs: list[Any]) -> None:
+            self.refs = refs
+
+        def give(self) -> list[Any]:
+            return self.refs
+
+    @mobula.remote(num_cpus=0, resources={"owner": 1})
+    def create(keeper: Any) -> None:
+        strategy = NodeAffinitySchedulingStrategy(where, soft=True)
+        ref = mobula.remote(lambda: bytes(500_000)).options(scheduling_strategy=strategy).remote()
+        mobula.wait([ref], fetch_local=False)
+        mobula.get(keeper.keep.remote([ref]))
+
+    keeper = Keeper.remote()
+    mobula.get(create.remote(keeper), timeout=60)
+    (ref,) = mobula.get(keeper.give.remote(), timeout=60)
+    assert drain(cluster, owner, "--timeout", "60s").returncode == 0
+    eventually(lambda: [row.object_id for row in state.list_objects() if row.object_size >= 500_000] == [ref.hex()])
+    cluster.remove_node(relay, allow_graceful=False)
+    assert mobula.get(ref, timeout=60) == bytes(500_000)
 
 
 def wait_on(node_id: str, marker: Path) -> None:
