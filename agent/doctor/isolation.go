@@ -23,13 +23,13 @@ func judgeIsolation(f *Facts) Finding {
 			"If you need memory limits, run the node where /proc/self/status has RssAnon, as in Linux 4.5 or newer.",
 		}
 	}
-	limits := fmt.Sprintf("Memory limits use %s.", f.MemoryLimits.Way)
+	limits := fmt.Sprintf("A node here enforces memory limits with %s.", f.MemoryLimits.Way)
 	if err := f.MemoryLimits.Err; err != nil {
-		limits = fmt.Sprintf("Memory limits use polling (%v).", err)
+		limits = fmt.Sprintf("A node here enforces memory limits with polling (%v).", err)
 	}
-	shares := fmt.Sprintf("Resource isolation uses %s.", f.Isolation.Way)
+	shares := fmt.Sprintf("With resource isolation, it uses %s.", f.Isolation.Way)
 	if err := f.Isolation.Err; err != nil {
-		shares = fmt.Sprintf("Resource isolation uses polling and a lower priority for workers (%v).", err)
+		shares = fmt.Sprintf("With resource isolation, it uses polling and a lower priority for workers (%v).", err)
 	}
 	return Finding{check, OK, limits + " " + shares, ""}
 }

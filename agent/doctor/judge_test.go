@@ -135,7 +135,7 @@ func TestTheFindingAboutIsolationNamesBothWays(t *testing.T) {
 	}, Enforcement{
 		Way: cgroup.Version2,
 	}
-	want := "Memory limits use polling (the cause). Resource isolation uses control groups of version 2."
+	want := "A node here enforces memory limits with polling (the cause). With resource isolation, it uses control groups of version 2."
 	if got := judgeIsolation(f); got.Detail != want || got.Status != OK {
 		t.Errorf("the finding is %+v", got)
 	}

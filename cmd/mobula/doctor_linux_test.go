@@ -68,7 +68,7 @@ func TestDoctorFindsTheProblemsOfItsEnvironment(t *testing.T) {
 	const environment = `ulimit -n 100; ulimit -f 2048; export MOBULA_PYTHON=/nonexistent/python TMPDIR=/nonexistent/tmp`
 	findings := doctorAfter(t, environment, "--dir", dir)
 	wantFinding(t, findings, "limits", doctor.Warning, "only 100 files")
-	wantFinding(t, findings, "isolation", doctor.OK, "Memory limits use ")
+	wantFinding(t, findings, "isolation", doctor.OK, "A node here enforces memory limits with ")
 	wantFinding(t, findings, "shared memory", doctor.Error, "less than one segment")
 	wantFinding(t, findings, "directory", doctor.Error, dir)
 	wantFinding(t, findings, "temporary files", doctor.Warning, "/nonexistent/tmp")

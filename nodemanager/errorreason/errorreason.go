@@ -143,6 +143,7 @@ func (a Actor) Restarting(cause *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 	e.Kind, e.Execution, e.Cause = mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE,
 		mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED, cause
 	e.Hint = Hint(cause, SetCallRetries)
+	e.MemoryLimitBytes, e.PeakMemoryBytes = cause.GetMemoryLimitBytes(), cause.GetPeakMemoryBytes()
 	return e
 }
 

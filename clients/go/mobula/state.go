@@ -50,7 +50,7 @@ type ActorStatus struct {
 	// DeathCause says why a dead actor has died.
 	DeathCause string
 	// Use is what the actor has used on its present node.
-	Use Use
+	Use WorkUse
 }
 
 // TaskStatus describes a task or a method call.
@@ -70,11 +70,11 @@ type TaskStatus struct {
 	// Error says why a failed task has failed.
 	Error string
 	// Use is what the latest attempt has used.
-	Use Use
+	Use WorkUse
 }
 
-// Use is what a task or an actor has used. The node samples it, so it may be zero for a short task.
-type Use struct {
+// WorkUse is what a task or an actor has used. The node samples it, so it may be zero for a short task.
+type WorkUse struct {
 	// PeakMemory is the most private memory of its process and that process's subprocesses, in bytes.
 	PeakMemory uint64
 	// CPUTime is the CPU time of all threads.
@@ -84,8 +84,8 @@ type Use struct {
 	Shared bool
 }
 
-func useOf(m *mobulav1.WorkUse) Use {
-	return Use{PeakMemory: m.GetPeakMemoryBytes(), CPUTime: time.Duration(m.GetCpuNs()), Shared: m.GetShared()}
+func useOf(m *mobulav1.WorkUse) WorkUse {
+	return WorkUse{PeakMemory: m.GetPeakMemoryBytes(), CPUTime: time.Duration(m.GetCpuNs()), Shared: m.GetShared()}
 }
 
 // Filter selects actors or tasks. A row must match all fields that are set, so the zero Filter selects everything in

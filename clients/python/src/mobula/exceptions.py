@@ -113,6 +113,11 @@ class ActorDiedError(RayActorError):
 class ActorUnavailableError(RayActorError):
     """The actor is unreachable or is restarting. `execution` says whether the call may have run."""
 
+    memory_limit: int | None = None
+    """The limit in bytes, if the actor is restarting because it has exceeded its ``memory_limit``."""
+    peak_memory: int | None = None
+    """In that case, the most memory that the actor was seen to have, in bytes."""
+
     def __init__(self, error_message: str, actor_id: bytes | str | None = None) -> None:
         hexadecimal = actor_id.hex() if isinstance(actor_id, bytes) else actor_id
         text = (

@@ -16,8 +16,8 @@ import pytest
 from support.eventually import eventually
 
 import mobula
-from mobula.exceptions import OutOfMemoryError
-from mobula.util import state
+from mobula.exceptions import ActorUnavailableError, OutOfMemoryError
+from mobula.util import ActorPool, state
 
 MIB = 1 << 20
 LIMIT = 256 * MIB
@@ -92,6 +92,26 @@ def test_stored_objects_count_neither_against_their_writer_nor_against_their_rea
         return total
 
     assert mobula.get(read.remote(write.remote()), timeout=60) == 400 * MIB // 4096
+
+
+@mobula.remote(memory_limit=LIMIT)
+class Hog:
+    def take(self, mebibytes: int) -> int:
+        return hog(mebibytes) if mebibytes else 0
+
+
+def test_the_call_that_restarts_an_actor_gets_its_peak_and_its_limit() -> None:
+    with pytest.raises(ActorUnavailableError) as raised:
+        mobula.get(Hog.options(max_restarts=1).remote().take.remote(400), timeout=60)
+    assert raised.value.peak_memory >= raised.value.memory_limit == LIMIT
+
+
+def test_an_actor_over_its_limit_leaves_its_pool() -> None:
+    pool = ActorPool([Hog.remote(), Hog.remote()])
+    pool.submit(lambda actor, size: actor.take.remote(size), 400)
+    with pytest.raises(OutOfMemoryError):
+        pool.get_next(timeout=60)
+    assert list(pool.map(lambda actor, size: actor.take.remote(size), [0] * 4)) == [0] * 4
 
 
 def test_a_leaking_actor_shows_its_peak_and_dies_alone(binary: str) -> None:

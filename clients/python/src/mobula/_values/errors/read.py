@@ -260,6 +260,8 @@ def _actor_died_text(v: pb.ErrorValue) -> str:
 def _actor_unavailable(v: pb.ErrorValue) -> x.RayError:
     e = x.ActorUnavailableError(v.message, v.actor_id.hex() or None)
     e._text = f"The actor {v.actor_id.hex()} is unavailable: {text_of(v)}"
+    if v.memory_limit_bytes:
+        e.memory_limit, e.peak_memory = v.memory_limit_bytes, v.peak_memory_bytes
     return _known(e, v)  # type: ignore[no-any-return]
 
 
