@@ -120,14 +120,14 @@ func (dn *Drainer) leaveWhenIdle() {
 	tick := time.NewTicker(drainCheckInterval)
 	defer tick.Stop()
 	for first := true; ; first = false {
-		values, size, err := dn.neededByPeers()
+		values, err := dn.neededByPeers()
 		if err != nil {
 			return // the node is closing
 		}
 		dn.Loop.Locked(dn.notifier.check)
 		dn.Cluster.Events.PrepareDrain()
 		idle := false
-		dn.Loop.Locked(func() { idle = dn.mayLeave(values, size) })
+		dn.Loop.Locked(func() { idle = dn.mayLeave(values) })
 		if first {
 			close(dn.progress.checked)
 		}
@@ -146,27 +146,32 @@ func (dn *Drainer) leaveWhenIdle() {
 
 // neededByPeers counts the large values that this node stores or owns, and that peers hold without a copy of their own.
 // It is called without the node's lock.
-func (dn *Drainer) neededByPeers() (count int, size uint64, err error) {
+func (dn *Drainer) neededByPeers() (needed neededValues, err error) {
+	needed.by = make(map[string]bool)
 	err = kernel.Scan(dn.Ctx, dn.Loop, dn.Dir.All(), kernel.ScanPiece, func(o *ownership.Object) {
 		v, remote := o.Value(), dn.Cluster.Objects.Source(o.ID).Link
 		if v == nil || !v.Stored || remote != nil && kernel.IsBorrowed(o) {
 			return
 		}
 		holders, _ := o.Holders()
-		if slices.ContainsFunc(holders, func(s ownership.Session) bool {
+		isNeeded := false
+		for _, s := range holders {
 			h := dn.Loop.Session(s)
-			return h != nil && h.Link != nil && (remote == nil || h.Link.Node != remote.Node) && !dn.copies.has(s, o.ID)
-		}) {
-			count, size = count+1, size+v.Size
+			if h != nil && h.Link != nil && (remote == nil || h.Link.Node != remote.Node) && !dn.copies.has(s, o.ID) {
+				isNeeded, needed.by[h.Link.Name()] = true, true
+			}
+		}
+		if isNeeded {
+			needed.count, needed.size = needed.count+1, needed.size+v.Size
 		}
 	}, nil)
-	return count, size, err
+	return needed, err
 }
 
 // mayLeave reports whether the node can shut down. It also records the blockers, and notifies the peers of the
 // drain's progress.
-func (dn *Drainer) mayLeave(values int, size uint64) bool {
-	blockers, was := dn.findBlockers(values, size), dn.progress.callsPaused
+func (dn *Drainer) mayLeave(values neededValues) bool {
+	blockers, was := dn.findBlockers(values), dn.progress.callsPaused
 	switch {
 	case !blockers.mayPauseCalls():
 		dn.progress.callsPaused = false

@@ -2,8 +2,10 @@ package execution
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
@@ -24,9 +26,18 @@ type drainBlockers struct {
 	forwarded int      // the other unfinished tasks that peers have sent
 	own       int      // the other unfinished tasks that this node has submitted
 	unsent    int      // the answers to peers that are postponed
-	values    int      // the large values that peers need
-	size      uint64   // of those values
+	values    neededValues
 }
+
+// neededValues describes the large values that peers have not pulled yet.
+type neededValues struct {
+	count int
+	size  uint64
+	by    map[string]bool // the names of those peers
+}
+
+// blockingPeersMax is how many of those peers are named.
+const blockingPeersMax = 3
 
 // mayPauseCalls reports whether all that is left may be the work of restartable actors. Their calls submit tasks and
 // return values all the time, so these end only if the calls are paused.
@@ -35,7 +46,7 @@ func (b *drainBlockers) mayPauseCalls() bool {
 }
 
 // unfinished counts the work that may be that of restartable actors.
-func (b *drainBlockers) unfinished() int { return b.calls + b.own + b.unsent + b.values }
+func (b *drainBlockers) unfinished() int { return b.calls + b.own + b.unsent + b.values.count }
 
 // describe lists the blockers for people.
 func (b *drainBlockers) describe() (lines []string) {
@@ -47,8 +58,12 @@ func (b *drainBlockers) describe() (lines []string) {
 	add(b.forwarded+b.own, "task", "tasks")
 	add(b.unsent, "result that another node has not read", "results that other nodes have not read")
 	add(b.drivers, "connected driver", "connected drivers")
-	if add(b.values, "value that another node needs", "values that other nodes need"); b.values > 0 {
-		lines[len(lines)-1] += fmt.Sprintf(", %d bytes", b.size)
+	if add(b.values.count, "value that another node needs", "values that other nodes need"); b.values.count > 0 {
+		peers := slices.Sorted(maps.Keys(b.values.by))
+		if len(peers) > blockingPeersMax {
+			peers = append(peers[:blockingPeersMax], "and more")
+		}
+		lines[len(lines)-1] += fmt.Sprintf(", %d bytes, not yet pulled by %s", b.values.size, strings.Join(peers, ", "))
 	}
 	lines = append(lines, slices.Sorted(slices.Values(b.actors))[:min(len(b.actors), blockingActorsMax)]...)
 	add(len(b.actors)-blockingActorsMax, "more actor", "more actors")
@@ -57,8 +72,8 @@ func (b *drainBlockers) describe() (lines []string) {
 }
 
 // findBlockers returns the blockers, given the large values that peers need.
-func (dn *Drainer) findBlockers(values int, size uint64) *drainBlockers {
-	b := &drainBlockers{drivers: CountDrivers(dn.Loop), values: values, size: size}
+func (dn *Drainer) findBlockers(values neededValues) *drainBlockers {
+	b := &drainBlockers{drivers: CountDrivers(dn.Loop), values: values}
 	for _, j := range dn.jobs.All() {
 		b.addTasks(j)
 	}

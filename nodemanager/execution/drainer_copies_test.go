@@ -1,6 +1,7 @@
 package execution_test
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -18,27 +19,29 @@ func TestAHoldDelaysADrainUnlessItsPeerHasACopyNow(t *testing.T) {
 		p := w.DialedBy()
 		nodetest.Expect[*mobulav1.Welcome](p)
 		var oid id.Object
+		var blocker string
 		w.Locked(func(n *nodetest.Node) {
 			o := execution.NewPlaceholderHandle(n.Dir, nodetest.OnlyLink(n).Job, nil)
 			n.Dir.Retain(o)
 			n.Dir.Resolve(o, &ownership.Value{Stored: true, Size: 1 << 20})
 			oid = o.ID
+			blocker = "1 value that another node needs, 1048576 bytes, not yet pulled by " + nodetest.OnlyLink(n).Name()
 		})
-		expectNeeded := func(want int, when string) {
+		expectNeeded := func(want, when string) {
 			t.Helper()
 			p.Silence()
-			if got, _, err := w.N.Drainer.NeededByPeers(); got != want || err != nil {
-				t.Errorf("%s, the drain waits for %d values, with the error %v", when, got, err)
+			if got, err := w.N.Drainer.ValueBlockers(); strings.Join(got, "; ") != want || err != nil {
+				t.Errorf("%s, the drain waits for %q, with the error %v", when, got, err)
 			}
 		}
 		copied := &mobulav1.Vacancy{Draining: mobulav1.Draining_DRAINING_COPIED, CopiedObjectIds: oid[:]}
 		p.Send(copied)
 		p.Hold(oid)
-		expectNeeded(1, "after a report that precedes the hold")
+		expectNeeded(blocker, "after a report that precedes the hold")
 		p.Send(copied)
-		expectNeeded(0, "after the report")
+		expectNeeded("", "after the report")
 		p.Release(oid)
 		p.Hold(oid)
-		expectNeeded(1, "after the peer has freed its copy and got the ref again")
+		expectNeeded(blocker, "after the peer has freed its copy and got the ref again")
 	})
 }

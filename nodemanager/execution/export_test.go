@@ -29,7 +29,9 @@ func (us *UsageSampler) ReportSpilling(total uint64) { us.reportSpilling(total) 
 
 func (op *OrphanTable) Sweep() { op.sweep() }
 
-func (dn *Drainer) MayLeave(values int, size uint64) bool { return dn.mayLeave(values, size) }
+func (dn *Drainer) MayLeave(values int, size uint64) bool {
+	return dn.mayLeave(neededValues{count: values, size: size})
+}
 
 // Checked is closed after the first check of a drain.
 func (dn *Drainer) Checked() <-chan struct{} { return dn.progress.checked }
@@ -42,4 +44,8 @@ func MarkMoved(driver *kernel.Session) {
 	reconnectionOf(driver).move = driverMove{told: mobulav1.Notice_DRAIN_MOVE, left: true}
 }
 
-func (dn *Drainer) NeededByPeers() (count int, size uint64, err error) { return dn.neededByPeers() }
+// ValueBlockers describes the values that a drain would wait for.
+func (dn *Drainer) ValueBlockers() ([]string, error) {
+	values, err := dn.neededByPeers()
+	return (&drainBlockers{values: values}).describe(), err
+}
