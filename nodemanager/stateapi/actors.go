@@ -3,6 +3,7 @@ package stateapi
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync"
 
@@ -73,21 +74,29 @@ func (s *Server) ListActors(ctx context.Context, r *mobulav1.ListActorsRequest) 
 }
 
 // completeActors adds to the rows of live actors the details that only an actor's owner and the node that runs it know.
+// The row of a dead actor gets its use from its last node, if that node answers.
 func (n *Node) completeActors(ctx context.Context, rows []*mobulav1.ActorInfo) *mobulav1.Coverage {
-	byID := make(map[string]*mobulav1.ActorInfo)
-	q := &mobulav1.ListActorsRequest{Scope: scopeShare, Limit: limitMax}
+	byID, deadAt := make(map[string]*mobulav1.ActorInfo), make(map[string][][]byte)
+	var live [][]byte
 	for _, a := range rows {
-		if r := a.GetRecord(); r.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
-			byID[string(r.GetActorId())] = a
-			q.ActorIds = append(q.ActorIds, r.GetActorId())
+		r := a.GetRecord()
+		byID[string(r.GetActorId())] = a
+		if node := string(r.GetNode().GetNodeId()); r.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+			live = append(live, r.GetActorId())
+		} else if a.GetUse() == nil {
+			deadAt[node] = append(deadAt[node], r.GetActorId())
 		}
 	}
 	var mu sync.Mutex
 	return n.Peers.askAll(ctx, func(ctx context.Context, p *peer) error {
-		if len(byID) == 0 {
+		ids := slices.Concat(live, deadAt[string(p.id[:])])
+		if len(ids) == 0 {
 			return nil
 		}
-		share, err := p.ListActors(ctx, q)
+		share, err := p.ListActors(ctx, &mobulav1.ListActorsRequest{Scope: scopeShare, Limit: limitMax, ActorIds: ids})
+		if len(live) == 0 {
+			err = nil // No row is missing.
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		for _, other := range share.GetActors() {
@@ -101,6 +110,10 @@ func (n *Node) completeActors(ctx context.Context, rows []*mobulav1.ActorInfo) *
 
 // mergeActor merges a peer's row for the same actor into row.
 func mergeActor(row, other *mobulav1.ActorInfo) {
+	if row.GetRecord().GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+		row.Use = cmp.Or(row.GetUse(), other.GetUse())
+		return
+	}
 	row.WaitingCalls += other.GetWaitingCalls()
 	// The actor runs on that peer.
 	if r := other.GetRecord(); len(r.GetWorkerId()) > 0 && r.GetIncarnation() >= row.GetRecord().GetIncarnation() {
