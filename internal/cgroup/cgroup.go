@@ -71,9 +71,9 @@ type Group interface {
 	Enter(pid int)
 	// SetCPUs sets the worker's share of contended CPUs, if the node has isolation.
 	SetCPUs(cpus float64)
-	// AllowShared lets the worker write that many bytes of shared memory in addition to its limit. The kernel charges
-	// such memory to the process that writes it first, although it belongs to the object store.
-	AllowShared(bytes uint64)
+	// AllowShared lets the worker write a segment of the object store in addition to its limit. The kernel charges such
+	// memory to the process that writes it first. writable is the size of all the worker's segments, including that one.
+	AllowShared(segment, writable uint64)
 	// Killed reports whether the kernel has killed a process of the group.
 	Killed() Kill
 	// Remove kills the group's remaining processes, removes the group, and returns the last result of Killed.

@@ -19,8 +19,9 @@ type group struct {
 	name  string
 	limit uint64 // 0 means none
 
-	mu   sync.Mutex
-	dirs []string // see layout.workerDirs; nil while the group does not exist; guarded by mu
+	mu      sync.Mutex
+	dirs    []string // see layout.workerDirs; nil while the group does not exist; guarded by mu
+	granted uint64   // the size of all segments that AllowShared has allowed; guarded by mu
 }
 
 // Enter implements Group.
@@ -67,20 +68,22 @@ func (g *group) setCPUs(cpus float64) error {
 }
 
 // AllowShared implements Group.
-func (g *group) AllowShared(bytes uint64) {
+func (g *group) AllowShared(segment, writable uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.tree.warn(g.setLimit(bytes))
+	g.granted = max(g.granted+segment, writable)
+	g.tree.warn(g.setLimit(writable))
 }
 
 // setLimit adds the shared memory that is charged already, because a segment that the store has freed stays charged
-// until its last reader has unmapped it.
+// until its last reader has unmapped it. The worker's other shared memory must count, so the sum is at most what the
+// store has ever granted.
 func (g *group) setLimit(shared uint64) error {
 	if g.dirs == nil || g.limit == 0 {
 		return nil
 	}
 	v := g.tree.layout.version()
-	return v.setLimit(g.dirs[0], g.limit+shared+v.sharedBytes(g.dirs[0]))
+	return v.setLimit(g.dirs[0], g.limit+min(shared+v.sharedBytes(g.dirs[0]), g.granted))
 }
 
 // Killed implements Group.

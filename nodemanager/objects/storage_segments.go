@@ -175,10 +175,11 @@ func (st *Storage) LimitedGrantRequest(s *kernel.Session, payload []byte) func()
 		m.UnmarshalVT(payload) != nil || m.GetWithdraw() {
 		return nil
 	}
-	group, writable := s.Worker.Limits.Group, st.Store.WritableAfter(objectstore.Session(s.ID), m.GetBytes())
+	group := s.Worker.Limits.Group
+	length, writable := st.Store.WritableAfter(objectstore.Session(s.ID), m.GetBytes())
 	payload = bytes.Clone(payload)
 	return func() (err error) {
-		group.AllowShared(writable)
+		group.AllowShared(length, writable)
 		st.Loop.Locked(func() { err = st.OnFrame(s, mobulav1.FrameKind_FRAME_KIND_GRANT_REQUEST, payload) })
 		return err
 	}

@@ -130,9 +130,9 @@ func (s *Store) Objects() iter.Seq[ObjectInfo] {
 	}
 }
 
-// WritableAfter returns the most memory that the segments of a session can have once its waiting requests, and one more
-// for an object of that size, have been granted.
-func (s *Store) WritableAfter(sid Session, bytes uint64) uint64 {
+// WritableAfter returns the largest segment that a request for an object of some size can get. It also returns the most
+// memory that the segments of a session can have once that request and its waiting ones have been granted.
+func (s *Store) WritableAfter(sid Session, bytes uint64) (largest, writable uint64) {
 	length := func(bytes uint64) uint64 {
 		return max(segment.RoundUp(min(bytes, s.cfg.CapacityBytes)), s.cfg.SegmentBytes)
 	}
@@ -143,7 +143,7 @@ func (s *Store) WritableAfter(sid Session, bytes uint64) uint64 {
 			sum += length(wt.Bytes)
 		}
 	}
-	return min(sum, s.cfg.CapacityBytes)
+	return length(bytes), min(sum, s.cfg.CapacityBytes)
 }
 
 // Sessions returns the memory use of each session, in order of session number.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/execution"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
@@ -36,6 +37,9 @@ func (rt *router) Frame(s *kernel.Session, f *kernel.Inbound) error {
 	case mobulav1.FrameKind_FRAME_KIND_SUBMIT:
 		return rt.Execution.Tasks.OnSubmit(s, f.Task, &f.Submit)
 	case mobulav1.FrameKind_FRAME_KIND_DONE:
+		if w := s.Worker; w != nil && w.Limits.Memory > 0 && w.Limits.Group != nil {
+			return execution.UnlockedStep(func() error { return rt.onLimitedDone(s, f) })
+		}
 		return rt.Execution.Dispatcher.OnDone(s, &f.Done, f.Results)
 	case mobulav1.FrameKind_FRAME_KIND_YIELD:
 		return rt.Execution.Streams.OnYield(s, payload)
@@ -84,4 +88,18 @@ func (rt *router) Frame(s *kernel.Session, f *kernel.Inbound) error {
 	default:
 		return &wire.ProtocolError{Reason: "frame that a client does not send"}
 	}
+}
+
+// onLimitedDone handles the outcome of a task whose worker has a memory limit in a control group. If the kernel has
+// killed a subprocess, the outcome is dropped, and the task fails with its worker. It is called without the lock.
+func (rt *router) onLimitedDone(s *kernel.Session, f *kernel.Inbound) (err error) {
+	overLimit := s.Worker.Limits.Group.Killed() == cgroup.OverLimit
+	rt.Loop.Locked(func() {
+		if overLimit && s.Worker.Busy() {
+			rt.Workers.Limiter.Kill(s.Worker)
+		} else {
+			err = rt.Execution.Dispatcher.OnDone(s, &f.Done, f.Results)
+		}
+	})
+	return err
 }

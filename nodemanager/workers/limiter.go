@@ -88,7 +88,7 @@ func (li *Limiter) check() {
 			if used := uses[c.pid].Memory; c.limits.Memory > 0 {
 				state := limitStateOf(c.worker)
 				if state.peak = max(state.peak, used); used > c.limits.Memory || c.killed {
-					li.kill(c.worker)
+					li.Kill(c.worker)
 				}
 			}
 		}
@@ -130,8 +130,8 @@ func (li *Limiter) finish(checks []*limitCheck) {
 	}
 }
 
-// kill kills a worker that has exceeded its limit, unless its work has finished meanwhile.
-func (li *Limiter) kill(w *kernel.Worker) {
+// Kill kills a worker that has exceeded its limit, unless its work has finished meanwhile.
+func (li *Limiter) Kill(w *kernel.Worker) {
 	if li.workers.Get(w.ID) != w || w.Killed != "" || !w.Busy() {
 		return
 	}

@@ -5,6 +5,7 @@ package greedy
 import (
 	"context"
 	"os"
+	"os/exec"
 	"syscall"
 	"time"
 
@@ -14,9 +15,11 @@ import (
 //go:generate go run github.com/mobula-dev/mobula/codegen/cmd/mobula-gen .
 
 // take takes memory and never frees it. The memory is outside Go's heap, so the race detector adds none.
-func take(mebibytes int) error {
-	memory, err := syscall.Mmap(-1, 0, mebibytes<<20, syscall.PROT_READ|syscall.PROT_WRITE,
-		syscall.MAP_ANON|syscall.MAP_PRIVATE)
+func take(mebibytes int) error { return takeAs(syscall.MAP_PRIVATE, mebibytes) }
+
+// takeAs is take for private or shared memory.
+func takeAs(kind, mebibytes int) error {
+	memory, err := syscall.Mmap(-1, 0, mebibytes<<20, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|kind)
 	for i := 0; i < len(memory); i += os.Getpagesize() {
 		memory[i] = 1
 	}
@@ -35,6 +38,31 @@ func Keep(ctx context.Context, mebibytes int, wait time.Duration) (int, error) {
 	case <-time.After(wait):
 	}
 	return os.Getpid(), nil
+}
+
+// Outlive runs a subprocess that exceeds the limit, and returns at once whatever has happened to it.
+//
+//mobula:remote memory_limit=256MiB
+func Outlive(ctx context.Context) (int, error) {
+	_ = exec.CommandContext(ctx, "dd", "if=/dev/zero", "of=/dev/null", "bs=400M", "count=1").Run() // It is killed.
+	return os.Getpid(), nil
+}
+
+// Share takes shared memory in steps of 32 MiB, and stores a large value before each step.
+//
+//mobula:remote memory_limit=256MiB
+func Share(ctx context.Context, steps int) (int, error) {
+	var refs []mobula.Ref[[]byte]
+	for range steps {
+		ref, err := mobula.Put(ctx, make([]byte, 5<<20))
+		if refs = append(refs, ref); err != nil {
+			return 0, err
+		}
+		if err := takeAs(syscall.MAP_SHARED, 32); err != nil {
+			return 0, err
+		}
+	}
+	return len(refs), nil
 }
 
 // Store puts values of 4 MiB, and returns their refs.

@@ -173,6 +173,20 @@ func TestTheKernelStopsAnActorAtItsLimitAndTheActorRestarts(t *testing.T) {
 	}
 }
 
+func TestATaskFailsIfTheKernelHasKilledItsSubprocess(t *testing.T) {
+	needGroups(t)
+	_, ctx := start(t, agent.Isolation{Enabled: true})
+	for range 8 { // Polling would notice the kill in some of the runs.
+		harness.Failure(t, OutliveRemote(ctx), mobula.OutOfMemory)
+	}
+}
+
+func TestStoredValuesMakeNoRoomForOtherSharedMemory(t *testing.T) {
+	needGroups(t)
+	_, ctx := start(t, agent.Isolation{Enabled: true})
+	harness.Failure(t, ShareRemote(ctx, 16), mobula.OutOfMemory)
+}
+
 func TestWithoutIsolationOnlyALimitedWorkerGetsAGroup(t *testing.T) {
 	needGroups(t)
 	node, ctx := start(t, agent.Isolation{})

@@ -36,6 +36,31 @@ func KeepRefs(ctx context.Context, mebibytes mobula.Ref[int], wait mobula.Ref[ti
 	return stub.Submit1[int](call)
 }
 
+// OutliveRemote submits Outlive as a task and returns at once.
+//
+// Outlive runs a subprocess that exceeds the limit, and returns at once whatever has happened to it.
+func OutliveRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Outlive, 0, opts)
+	return stub.Submit1[int](call)
+}
+
+// ShareRemote submits Share as a task and returns at once.
+//
+// Share takes shared memory in steps of 32 MiB, and stores a large value before each step.
+func ShareRemote(ctx context.Context, steps int, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Share, 1, opts)
+	stub.Arg(call, steps)
+	return stub.Submit1[int](call)
+}
+
+// ShareRefs is ShareRemote with refs for arguments: the task starts when all of them are ready. mobula.Val
+// turns a plain value into a ref.
+func ShareRefs(ctx context.Context, steps mobula.Ref[int], opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.Share, 1, opts)
+	stub.ArgRef(call, steps)
+	return stub.Submit1[int](call)
+}
+
 // StoreRemote submits Store as a task and returns at once.
 //
 // Store puts values of 4 MiB, and returns their refs.
@@ -114,6 +139,8 @@ func (h TenantHandle) TakeRefs(ctx context.Context, mebibytes mobula.Ref[int], o
 var mobulaFuncs struct {
 	Tenant      *stub.Class
 	Keep        *stub.Func
+	Outlive     *stub.Func
+	Share       *stub.Func
 	Store       *stub.Func
 	NewTenant   *stub.Func
 	Tenant_Spin *stub.Func
@@ -141,6 +168,44 @@ func init() {
 				return err
 			}
 			result, err := Keep(ctx, mebibytes, wait)
+			if err != nil {
+				return out.Fail(err)
+			}
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Outlive = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/greedy.Outlive",
+		Fingerprint: 0x2f6415fdaceaf71b,
+		Returns:     1,
+		Options:     []mobula.Option{mobula.MemoryLimit(256 << 20)},
+		Types:       []reflect.Type{reflect.TypeFor[func() int]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := Outlive(ctx)
+			if err != nil {
+				return out.Fail(err)
+			}
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Share = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/greedy.Share",
+		Fingerprint: 0xc46b83dae0c98e69,
+		Params:      []string{"steps"},
+		Returns:     1,
+		Options:     []mobula.Option{mobula.MemoryLimit(256 << 20)},
+		Types:       []reflect.Type{reflect.TypeFor[func(int) int]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			steps := stub.Next[int](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := Share(ctx, steps)
 			if err != nil {
 				return out.Fail(err)
 			}
@@ -224,6 +289,10 @@ func init() {
 func _() {
 	type KeepHasChanged_RunGoGenerate func(context.Context, int, time.Duration) (int, error)
 	var _ KeepHasChanged_RunGoGenerate = Keep
+	type OutliveHasChanged_RunGoGenerate func(context.Context) (int, error)
+	var _ OutliveHasChanged_RunGoGenerate = Outlive
+	type ShareHasChanged_RunGoGenerate func(context.Context, int) (int, error)
+	var _ ShareHasChanged_RunGoGenerate = Share
 	type StoreHasChanged_RunGoGenerate func(context.Context, int) ([]mobula.Ref[[]byte], error)
 	var _ StoreHasChanged_RunGoGenerate = Store
 	type NewTenantHasChanged_RunGoGenerate func() *Tenant
@@ -240,6 +309,8 @@ func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/greedy", `
 {"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/greedy","name":"greedy","doc":"Package greedy tests memory limits and resource isolation with real processes and real control groups. The stage\ncgroup2-test runs these tests in a virtual machine that has version 2.","functions":[
 {"name":"Keep","id":"github.com/mobula-dev/mobula/tests/greedy.Keep","doc":"Keep takes memory, waits, and returns its process id.","parameters":[{"name":"mebibytes","type":{"kind":"KIND_INT","bits":64}},{"name":"wait","type":{"kind":"KIND_DURATION"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"memory_limit":"268435456"}},
+{"name":"Outlive","id":"github.com/mobula-dev/mobula/tests/greedy.Outlive","doc":"Outlive runs a subprocess that exceeds the limit, and returns at once whatever has happened to it.","results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"memory_limit":"268435456"}},
+{"name":"Share","id":"github.com/mobula-dev/mobula/tests/greedy.Share","doc":"Share takes shared memory in steps of 32 MiB, and stores a large value before each step.","parameters":[{"name":"steps","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"memory_limit":"268435456"}},
 {"name":"Store","id":"github.com/mobula-dev/mobula/tests/greedy.Store","doc":"Store puts values of 4 MiB, and returns their refs.","parameters":[{"name":"count","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_BYTES"}}}}],"options":{"memory_limit":"268435456"}}],"actors":[
 {"name":"Tenant","id":"github.com/mobula-dev/mobula/tests/greedy.Tenant","doc":"Tenant is an actor with its own process.","constructors":[
 {"name":"NewTenant","id":"github.com/mobula-dev/mobula/tests/greedy.NewTenant","doc":"NewTenant returns a Tenant."}],"methods":[
