@@ -72,7 +72,7 @@ type Group interface {
 	// SetCPUs sets the worker's share of contended CPUs, if the node has isolation.
 	SetCPUs(cpus float64)
 	// AllowShared lets the worker write a segment of the object store in addition to its limit. The kernel charges such
-	// memory to the process that writes it first. writable is the size of all the worker's segments, including that one.
+	// memory to the process that writes it first. writable is the size of all its segments, including that one.
 	AllowShared(segment, writable uint64)
 	// Killed reports whether the kernel has killed a process of the group.
 	Killed() Kill

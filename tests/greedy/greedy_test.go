@@ -177,14 +177,18 @@ func TestATaskFailsIfTheKernelHasKilledItsSubprocess(t *testing.T) {
 	needGroups(t)
 	_, ctx := start(t, agent.Isolation{Enabled: true})
 	for range 8 { // Polling would notice the kill in some of the runs.
-		harness.Failure(t, OutliveRemote(ctx), mobula.OutOfMemory)
+		if e := harness.Failure(t, OutliveRemote(ctx), mobula.OutOfMemory); e.MemoryLimit != limit || e.Attempt > 1 {
+			t.Errorf("attempt %d has failed with the limit %d: %v", e.Attempt, e.MemoryLimit, e)
+		}
 	}
 }
 
 func TestStoredValuesMakeNoRoomForOtherSharedMemory(t *testing.T) {
 	needGroups(t)
 	_, ctx := start(t, agent.Isolation{Enabled: true})
-	harness.Failure(t, ShareRemote(ctx, 16), mobula.OutOfMemory)
+	if e := harness.Failure(t, ShareRemote(ctx, 16), mobula.OutOfMemory); e.MemoryLimit != limit {
+		t.Errorf("the task has failed with the limit %d: %v", e.MemoryLimit, e)
+	}
 }
 
 func TestWithoutIsolationOnlyALimitedWorkerGetsAGroup(t *testing.T) {

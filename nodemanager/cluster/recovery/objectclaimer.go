@@ -375,7 +375,7 @@ func (oc *objectClaimer) findOwners(ctx context.Context, x *ownerSearch, objects
 	for _, oid := range objects {
 		r := actors[oid]
 		if isLost(r) && !r.GetDetached() && x.actors[oid].GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
-			// The actor was lost after the claims. Its last node counts as one more lost owner, which leads to new ones.
+			// The actor was lost after the claims. Its last node counts as another lost owner, which repeats them.
 			owners[oid] = peerref.OfRecord(r.GetNode())
 		}
 		if r == nil || r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
