@@ -100,7 +100,7 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         "A task that is killed for lack of memory has a separate retry budget.",
     ),
     "M03": (
-        "nodemanager/oom::TestThePolicyChoosesTheRightVictim",
+        "nodemanager/victim::TestTheRulesChooseTheRightVictim",
         "The memory monitor kills retriable work first, and among equals the newest.",
     ),
     "M05": (

@@ -56,7 +56,6 @@ def ask_until(url, done):
         response = connection.getresponse()
         assert (response.status, response.read()) == (200, b"fine")
         latencies.append(1000 * (time.perf_counter() - began))
-        time.sleep(0.002)
     connection.close()
     return latencies
 
