@@ -63,7 +63,7 @@ def listed_options(library):
     them.
     """
     if library == "core":
-        return {("init", name) for name in ray_options.APPLIED | ray_options.HINTS | ray_options.REFUSED} | CORE_HINTS
+        return {("init", name) for name in ray_options.APPLIED | ray_options.HINTS} | CORE_HINTS
     listed = set()
     for name in {"data": ["data"], "serve": []}.get(library, ["train", "tune"]):
         table = option_search.table_of(name)
@@ -227,7 +227,6 @@ def unknown_core_options(theirs):
             *inspect.signature(init.init).parameters,
             *ray_options.APPLIED,
             *ray_options.HINTS,
-            *ray_options.REFUSED,
         },
         "task": options.TASK,
         "actor": options.ACTOR,
