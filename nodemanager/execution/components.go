@@ -55,7 +55,7 @@ func New(
 		Shared: k.Shared, activity: c.Activity, events: k.Events, workers: w.Table,
 		series: activity.NewSeries(),
 	}
-	c.Use = &UseMeter{Shared: k.Shared, running: k.Running, activity: c.Activity, workers: w.Table}
+	c.Use = &UseMeter{Shared: k.Shared, running: k.Running, activity: c.Activity, workers: w.Table, limiter: w.Limiter}
 	c.Templates = &TemplateTable{
 		Shared: k.Shared, overflow: o.Overflow, artifacts: k.Artifacts, objects: o.Table,
 		workers: w.Table, envs: w.Envs, jobs: k.Jobs,

@@ -34,6 +34,7 @@ type UseMeter struct {
 	running  *kernel.RunningTasks
 	activity *ActivityRecorder
 	workers  *workers.Table
+	limiter  *workers.Limiter
 
 	watching    bool
 	lastAt      int64 // when the latest reading ended, on the node's clock
@@ -75,14 +76,18 @@ func (um *UseMeter) read() {
 	if len(pids) > 0 {
 		uses = um.Config.Processes.Measure(pids)
 	}
-	um.Loop.BeginEvent()
-	defer um.Loop.Unlock()
-	if len(pids) > 0 {
-		um.lastAt, um.lastWorkers = um.Loop.Now(), len(pids)
+	um.Loop.Locked(func() { um.finish(busy, uses) })
+}
+
+// finish records a reading, and schedules the next one if a worker is busy.
+func (um *UseMeter) finish(busy map[*kernel.Worker][]begunTask, uses map[int]machine.ProcessUse) {
+	if len(busy) > 0 {
+		um.lastAt, um.lastWorkers = um.Loop.Now(), len(busy)
 	}
 	for w, tasks := range busy {
 		if use, alive := uses[int(w.PID())]; alive && um.workers.Get(w.ID) == w {
 			um.record(w, tasks, use)
+			um.limiter.OnReading(w, use.Memory)
 		}
 	}
 	um.watching = false

@@ -97,6 +97,27 @@ func TestAnActorIsMeasuredBetweenItsCallsAndWithoutTheTasksBeforeIt(t *testing.T
 	})
 }
 
+// The limiter and the meter each read a worker with a limit, and only one of them may see a spike.
+func TestTheErrorAndTheListingHaveThePeakOfAnyReading(t *testing.T) {
+	t.Parallel()
+	for reading := range int64(6) {
+		synctest.Test(t, func(t *testing.T) {
+			processes := &nodetest.FakeProcesses{SpikeAt: reading + 1, SpikeBytes: 3 << 30}
+			w := nodetest.Open(t, processes.Use)
+			d, _ := w.PythonDriver() // Its first worker has no limit.
+			limited := nodetest.Options(func(o *mobulav1.Options) { o.MemoryLimit = 1 << 30 })
+			c := d.Submit(d.Template(nodetest.AFunction, nodetest.InPython, limited))
+			wk := w.PythonWorker()
+			e := wk.Executes(c)
+			wk.Order()
+			reported := d.Failure(c, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_MEMORY).GetPeakMemoryBytes()
+			if listed := useOf(t, w, e).GetPeakMemoryBytes(); reported != 3<<30 || listed != reported {
+				t.Errorf("reading %d: the error has a peak of %d, and the listing of %d", reading+1, reported, listed)
+			}
+		})
+	}
+}
+
 func TestVeryShortTasksCauseNoReading(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -61,6 +61,9 @@ func OpenWithFakeMemory(t *testing.T, retries int) (*World, *FakeMemory) {
 type FakeProcesses struct {
 	// Readings counts the calls of Measure.
 	Readings atomic.Int64
+	// The call of Measure with the number SpikeAt finds SpikeBytes instead of the memory that was set.
+	SpikeAt    int64
+	SpikeBytes uint64
 
 	mu    sync.Mutex // guards the fields below
 	bytes uint64
@@ -87,10 +90,13 @@ func (p *FakeProcesses) cpuTime() time.Duration {
 func (p *FakeProcesses) Measure(leaders []int) map[int]machine.ProcessUse {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.Readings.Add(1)
+	bytes := p.bytes
+	if p.Readings.Add(1) == p.SpikeAt {
+		bytes = p.SpikeBytes
+	}
 	uses := make(map[int]machine.ProcessUse)
 	for _, pid := range leaders {
-		uses[pid] = machine.ProcessUse{CPU: p.cpuTime(), Memory: p.bytes}
+		uses[pid] = machine.ProcessUse{CPU: p.cpuTime(), Memory: bytes}
 	}
 	return uses
 }

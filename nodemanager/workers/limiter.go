@@ -32,7 +32,7 @@ type Limiter struct {
 
 // limitState is the Limiter's part of a worker's record.
 type limitState struct {
-	peak uint64  // the most memory that a check has found
+	peak uint64  // the most memory that a reading has found
 	cpus float64 // the share that its group was given last; 0 before the first change
 }
 
@@ -85,15 +85,26 @@ func (li *Limiter) check() {
 	uses := li.Config.Processes.Measure(pids)
 	li.Loop.Locked(func() {
 		for _, c := range checks {
-			if used := uses[c.pid].Memory; c.limits.Memory > 0 {
-				state := limitStateOf(c.worker)
-				if state.peak = max(state.peak, used); used > c.limits.Memory || c.killed {
-					li.Kill(c.worker)
-				}
+			li.OnReading(c.worker, uses[c.pid].Memory)
+			if c.killed {
+				li.Kill(c.worker)
 			}
 		}
 		li.finish(checks)
 	})
+}
+
+// OnReading kills a worker that a reading shows above its memory limit. Every reading that a listing shows must come
+// here too, so that the listing and the error have the same peak.
+func (li *Limiter) OnReading(w *kernel.Worker, used uint64) {
+	if w.Limits.Memory == 0 {
+		return
+	}
+	state := limitStateOf(w)
+	state.peak = max(state.peak, used)
+	if used > w.Limits.Memory {
+		li.Kill(w)
+	}
 }
 
 // due returns the checks of the workers that have a memory limit, or that need another share.
