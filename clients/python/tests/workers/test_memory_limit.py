@@ -38,6 +38,12 @@ def hog(mebibytes: int, seconds: float = 3600) -> int:
     return len(kept)
 
 
+def own_row() -> Any:
+    """Returns the listing of the running task, once the node has measured it."""
+    by_id = [("task_id", "=", mobula.get_runtime_context().get_task_id())]
+    return eventually(lambda: [row for row in state.list_tasks(filters=by_id) if row.peak_memory_bytes])[0]
+
+
 def listed(binary: str, kind: str) -> list[dict[str, Any]]:
     address = mobula.init(ignore_reinit_error=True)["session_dir"]
     output = subprocess.check_output([binary, "list", kind, "--json", "--address", address], timeout=60)
@@ -70,10 +76,17 @@ def test_memory_that_forks_share_counts_once() -> None:
     @mobula.remote(memory_limit=LIMIT)
     def fork() -> int:
         kept = b"x" * (100 * MIB)
+        eventually(lambda: own_row().peak_memory_bytes > 100 * MIB)
+        alone = own_row().peak_memory_bytes
+        reader, writer = os.pipe()
         for _ in range(4):
             if os.fork() == 0:
-                time.sleep(1)  # The node checks several times meanwhile.
+                os.close(writer)
+                private = b"y" * (12 * MIB)
+                os.read(reader, len(private))  # It returns when the parent closes the pipe.
                 os._exit(0)
+        eventually(lambda: own_row().peak_memory_bytes > alone + 30 * MIB, "a reading with the forks")
+        os.close(writer)
         return len(kept) + sum(os.wait()[1] for _ in range(4))
 
     assert mobula.get(fork.remote(), timeout=60) == 100 * MIB
@@ -88,7 +101,9 @@ def test_stored_objects_count_neither_against_their_writer_nor_against_their_rea
     def read(refs: list[Any]) -> int:
         arrays = mobula.get(refs)
         total = sum(int(array[::4096].sum()) for array in arrays)
-        time.sleep(0.5)  # The node checks several times meanwhile.
+        before = own_row().peak_memory_bytes
+        arrays.append(np.ones(40 * MIB, np.uint8))
+        eventually(lambda: own_row().peak_memory_bytes > before + 20 * MIB, "a reading with the objects mapped")
         return total
 
     assert mobula.get(read.remote(write.remote()), timeout=60) == 400 * MIB // 4096
