@@ -13,6 +13,7 @@ import torch
 
 import mobula
 from mobula import data, train, tune
+from mobula._gen import value_pb2
 from mobula.air import Context, _session
 from mobula.train import sgd
 from mobula.train._reservation import Demand
@@ -269,6 +270,15 @@ def test_the_options_and_hooks_of_an_operator_take_effect(node, plain):
     with pytest.raises(train.WorkerGroupError):
         trainer.train(max_retries=0, info={"given": 0})
     trainer.shutdown()
+
+
+def test_the_older_trainer_repeats_an_epoch_whose_worker_was_killed_for_its_memory(monkeypatch):
+    killed = mobula.exceptions.OutOfMemoryError()
+    killed.error = value_pb2.ErrorValue(kind=value_pb2.ERROR_KIND_ACTOR_DIED)
+    epochs = mock.Mock(side_effect=[train.WorkerGroupError("rank 0 died", {0: killed}), ["second"]])
+    monkeypatch.setattr(sgd.TorchTrainer, "apply_all_operators", epochs)
+    monkeypatch.setattr(sgd.TorchTrainer, "state_dict", dict)
+    assert sgd.TorchTrainer.__new__(sgd.TorchTrainer).train(reduce_results=False) == ["second"]
 
 
 def test_creators_and_devices_of_the_older_trainer_are_used(node, monkeypatch):

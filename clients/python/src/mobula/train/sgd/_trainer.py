@@ -13,12 +13,12 @@ from typing import Any, Literal, TypeVar
 
 import mobula
 from mobula._library_api.calls import call_soon
+from mobula._library_api.deaths import is_lost
 from mobula._library_api.ray_options import unsupported
 from mobula._library_api.runtime import session
 from mobula.air import Context, ScalingConfig
 from mobula.air._metrics import Metrics
 from mobula.air._storage import StrPath, write_whole
-from mobula.exceptions import RayActorError
 from mobula.train._deadline import say
 from mobula.train._errors import WorkerGroupError
 from mobula.train._group import WorkerGroup
@@ -150,9 +150,7 @@ class TorchTrainer:
                 return mean(rows) if reduce_results else rows
             except WorkerGroupError as error:
                 max_retries -= 1
-                if max_retries < 0 or not any(
-                    isinstance(failure, RayActorError) for failure in error.worker_failures.values()
-                ):
+                if max_retries < 0 or not any(map(is_lost, error.worker_failures.values())):
                     raise
                 say(f"the epoch is repeated: {str(error).splitlines()[0]}")
 
