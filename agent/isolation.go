@@ -67,6 +67,20 @@ func (i Isolation) groups(cpus float64, memory uint64) (cgroup.Config, error) {
 	}, nil
 }
 
+// Check returns why a node on this machine would refuse the settings, or nil. It changes nothing.
+func (i Isolation) Check() error {
+	m := machine.This()
+	memory, _ := m.MemoryLimit() // A node assumes this size despite the error.
+	cfg, err := i.groups(m.CPUs(), memory)
+	if err != nil || cfg.Path == "" {
+		return err
+	}
+	if _, err := cgroup.Probe(cfg); err != nil {
+		return fmt.Errorf("use the control group %s: %w", cfg.Path, err)
+	}
+	return nil
+}
+
 // openGroups opens the control groups of the workers, and takes the node's reservation from what workers may use.
 func (a *Agent) openGroups(c *capacity) error {
 	m := machine.This()

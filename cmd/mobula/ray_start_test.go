@@ -367,6 +367,22 @@ func TestRayStartDisablesAuthenticationOnlyWhenBothSidesSaySo(t *testing.T) {
 	}
 }
 
+func TestRayStartStartsWithoutIsolationIfItCannotUseTheSettings(t *testing.T) {
+	t.Parallel()
+	m := newRayMachine(t, rayTestToken)
+	for flag, reason := range map[string]string{
+		"--cgroup-path=" + t.TempDir(): "use the control group",
+		"--system-reserved-cpu=1000":   "1000 CPUs are reserved",
+	} {
+		r := m.run(smallRayNode("start", "--head", "--port=0", "--include-dashboard=false",
+			"--enable-resource-isolation", flag)...)
+		if r.code != 0 || !strings.Contains(r.stderr, "--enable-resource-isolation does nothing: "+reason) {
+			t.Errorf("with %s, the head said %+v", flag, r)
+		}
+		m.must("stop")
+	}
+}
+
 func TestRayStartTakesTheRedisPasswordAsItsSecret(t *testing.T) {
 	t.Parallel()
 	const password = "--redis-password=0b0e7d0c-7a5c-4f0e-9f55-6a1f0c1d2e3f"

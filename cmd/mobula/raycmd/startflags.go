@@ -133,11 +133,30 @@ func (n *nodeFlags) notes(cmd *cobra.Command) (notes []string) {
 			notes = append(notes, fmt.Sprintf("--%s does nothing: it needs --%s.", name, isolationflags.Enable))
 		}
 	}
+	if _, err := n.usableIsolation(cmd); err != nil {
+		notes = append(notes, fmt.Sprintf("--%s does nothing: %v.", isolationflags.Enable, err))
+	}
 	if n.password != n.usablePassword() {
 		notes = append(notes, fmt.Sprintf("--redis-password does nothing: a secret needs at least %d characters.",
 			raytoken.MinLength))
 	}
 	return notes
+}
+
+// usableIsolation returns the settings of resource isolation. If the node cannot use them, it returns none, and the
+// reason. The node must start all the same, because version 0.3.0 accepts these flags with any values.
+func (n *nodeFlags) usableIsolation(cmd *cobra.Command) (agent.Isolation, error) {
+	if !n.isolation.Enabled() {
+		return agent.Isolation{}, nil
+	}
+	isolation, err := n.isolation.Isolation(cmd)
+	if err == nil {
+		err = isolation.Check()
+	}
+	if err != nil {
+		return agent.Isolation{}, err
+	}
+	return isolation, nil
 }
 
 // usablePassword returns the password if it can stand in for a token. Old scripts pass a UUID, which can, or Ray's
@@ -182,11 +201,7 @@ func (n *nodeFlags) config(cmd *cobra.Command, at raynode.Binding) (cfg agent.Co
 	if given("metrics-export-port") {
 		cfg.MetricsPort, cfg.Metrics = new(int(n.metricsPort)), metrics.ServeAt(at.Host)
 	}
-	if n.isolation.Enabled() {
-		if cfg.Isolation, err = n.isolation.Isolation(cmd); err != nil {
-			return cfg, err
-		}
-	}
+	cfg.Isolation, _ = n.usableIsolation(cmd) // The notes have the error.
 	if cfg.Resources, err = parseResources(n.resources); err != nil {
 		return cfg, fmt.Errorf("--resources %q: %w", n.resources, err)
 	}
