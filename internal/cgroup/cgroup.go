@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 
 	"github.com/mobula-dev/mobula/internal/platform"
 )
@@ -121,7 +122,19 @@ func Open(cfg Config, log *slog.Logger) (Groups, error) {
 }
 
 // locate finds the place for the groups of this process.
+//
+// A supervisor that restarts a crashed node is still in that node's group "others", and so is the new node. The guard
+// of the crashed node is about to move them back, so a node with isolation waits for that.
 func locate(cfg Config) (layout, error) {
+	l, err := readLayout(cfg)
+	if err == nil && cfg.Isolate && l.Way == Version2 && awaitRemovalIfAbandoned(filepath.Dir(l.Home)) {
+		return readLayout(cfg)
+	}
+	return l, err
+}
+
+// readLayout returns the layout for the group in which this process is now.
+func readLayout(cfg Config) (layout, error) {
 	switch {
 	case !platform.Linux:
 		return layout{}, errors.New("only the back end for Linux has control groups")

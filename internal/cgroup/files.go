@@ -20,6 +20,8 @@ const (
 	procsFile = "cgroup.procs"
 	// exitTimeout is how long the removal of a group waits for its killed processes to exit.
 	exitTimeout = 2 * time.Second
+	// cleanUpTimeout is how long a new node waits for the guard of a crashed node to remove that node's groups.
+	cleanUpTimeout = 5 * time.Second
 	// attemptsMax limits the repetitions of a step that another process can undo.
 	attemptsMax = 10
 )
@@ -181,4 +183,23 @@ func removeAbandoned(parent string) {
 			_ = f.Close()        // Nothing was written.
 		}
 	}
+}
+
+// awaitRemovalIfAbandoned reports whether dir is the directory of a node that has exited. In that case it first waits
+// until the directory is gone, but at most for cleanUpTimeout, because the node's guard may have been killed too.
+func awaitRemovalIfAbandoned(dir string) bool {
+	if !strings.HasPrefix(filepath.Base(dir), topPrefix) {
+		return false
+	}
+	f, err := lock(dir)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	_ = f.Close() // Nothing was written.
+	for deadline := time.Now().Add(cleanUpTimeout); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+		if _, err := os.Stat(dir); err != nil {
+			break
+		}
+	}
+	return true
 }

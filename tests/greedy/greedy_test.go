@@ -303,6 +303,19 @@ func TestANodeLeavesNoGroupAfterItsExitOrItsCrash(t *testing.T) {
 	}
 }
 
+func TestANodeThatIsRestartedAtOnceAfterACrashGetsTheSamePlace(t *testing.T) {
+	needGroups(t)
+	node, first := occupiedNode(t, "")
+	for range 3 {
+		node.Signal(t, syscall.SIGKILL)
+		node.Wait(t)
+		var tops []string
+		if node, tops = occupiedNode(t, ""); filepath.Dir(tops[0]) != filepath.Dir(first[0]) {
+			t.Fatalf("the first node had %s, and a later one has %s", first[0], tops[0])
+		}
+	}
+}
+
 func TestANodeRemovesTheGroupsOfADeadNodeButNotOfALiveOne(t *testing.T) {
 	needGroups(t)
 	path := os.Getenv(envSpareGroup)
