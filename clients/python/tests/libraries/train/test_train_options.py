@@ -5,6 +5,7 @@ each.
 import importlib
 import os
 import random
+import threading
 from types import SimpleNamespace
 from unittest import mock
 
@@ -13,7 +14,6 @@ import torch
 
 import mobula
 from mobula import data, train, tune
-from mobula._gen import value_pb2
 from mobula.air import Context, _session
 from mobula.train import sgd
 from mobula.train._reservation import Demand
@@ -272,10 +272,16 @@ def test_the_options_and_hooks_of_an_operator_take_effect(node, plain):
     trainer.shutdown()
 
 
-def test_the_older_trainer_repeats_an_epoch_whose_worker_was_killed_for_its_memory(monkeypatch):
-    killed = mobula.exceptions.OutOfMemoryError()
-    killed.error = value_pb2.ErrorValue(kind=value_pb2.ERROR_KIND_ACTOR_DIED)
-    epochs = mock.Mock(side_effect=[train.WorkerGroupError("rank 0 died", {0: killed}), ["second"]])
+def test_the_older_trainer_repeats_an_epoch_whose_worker_was_killed_for_its_memory(node, monkeypatch):
+    @mobula.remote(memory_limit=200 << 20)
+    class Leaky:
+        def leak(self):
+            self.kept = b"x" * (300 << 20)
+            threading.Event().wait()
+
+    with pytest.raises(mobula.exceptions.OutOfMemoryError) as killed:
+        mobula.get(Leaky.remote().leak.remote(), timeout=60)
+    epochs = mock.Mock(side_effect=[train.WorkerGroupError("rank 0 died", {0: killed.value}), ["second"]])
     monkeypatch.setattr(sgd.TorchTrainer, "apply_all_operators", epochs)
     monkeypatch.setattr(sgd.TorchTrainer, "state_dict", dict)
     assert sgd.TorchTrainer.__new__(sgd.TorchTrainer).train(reduce_results=False) == ["second"]
