@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import time
 from collections.abc import Iterator
@@ -56,6 +57,11 @@ def work(node: None) -> Iterator[dict[str, Any]]:
     mobula.kill(actor)
     for name in ("waiting", "running"):
         mobula.cancel(made[name], force=True)
+
+
+def test_a_new_sample_does_not_make_a_row_unequal(work: dict[str, Any]) -> None:
+    for row in (state.list_actors()[0], state.list_tasks()[0]):
+        assert dataclasses.replace(row, peak_memory_bytes=-1, cpu_time_ms=-1) == row
 
 
 def test_actors_are_listed(work: dict[str, Any]) -> None:

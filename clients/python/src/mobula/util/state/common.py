@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields
 from typing import Any
 
 __all__ = [
@@ -31,7 +31,7 @@ class _Row:
             raise KeyError(column) from None
 
     def __iter__(self) -> Iterator[str]:
-        return (field.name for field in fields(self))
+        return (column.name for column in fields(self))
 
     def get(self, column: str, default: Any = None) -> Any:
         """Returns a column, or the default when there is none of that name."""
@@ -52,6 +52,7 @@ class ActorState(_Row):
 
     ``death_cause["actor_died_error_context"]["error_message"]`` says why a dead actor died.
     ``peak_memory_bytes`` and ``cpu_time_ms`` come from the node's samples, and are None before the first one.
+    They do not count when rows are compared.
     """
 
     actor_id: str
@@ -77,8 +78,8 @@ class ActorState(_Row):
     num_restarts_due_to_node_preemption: int = 0
     label_selector: dict[str, str] | None = None
     fallback_strategy: list[Any] | None = None
-    peak_memory_bytes: int | None = None
-    cpu_time_ms: int | None = None
+    peak_memory_bytes: int | None = field(default=None, compare=False)
+    cpu_time_ms: int | None = field(default=None, compare=False)
 
 
 @dataclass
@@ -89,6 +90,7 @@ class TaskState(_Row):
 
     ``events`` lists the task's states so far, each with its start time: ``{"state": …, "created_ms": …}``.
     ``peak_memory_bytes`` and ``cpu_time_ms`` come from the node's samples, so they may be None for a short task.
+    They do not count when rows are compared.
     """
 
     task_id: str
@@ -120,8 +122,8 @@ class TaskState(_Row):
     is_debugger_paused: bool | None = None
     label_selector: dict[str, str] | None = None
     fallback_strategy: list[Any] | None = None
-    peak_memory_bytes: int | None = None
-    cpu_time_ms: int | None = None
+    peak_memory_bytes: int | None = field(default=None, compare=False)
+    cpu_time_ms: int | None = field(default=None, compare=False)
 
 
 @dataclass
