@@ -76,7 +76,7 @@ type play struct {
 // block does what one block says.
 func (p *play) block(t *testing.T, b block) error {
 	t.Helper()
-	if b.mark != "" && b.mark != "setup" && p.module == nil {
+	if b.mark != "" && b.mark != "setup" && b.mark != "tested" && p.module == nil {
 		p.module = module.New(t)
 	}
 	switch {

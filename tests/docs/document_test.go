@@ -5,7 +5,9 @@
 //	<!-- file: NAME -->     is put into the module under that name.
 //	<!-- within: NAME -->   are statements, which must compile in testdata/NAME.go.txt.
 //	<!-- setup -->          is run by tests/newuser, since it makes a module from nothing.
+//	<!-- tested: PATH -->   is run by the test in that file, since it needs a cluster or a server.
 //
+// clients/python/tests/support/manual.py runs the blocks of Python.
 // A block of Go without a comment must be what gofmt would make of it.
 package docs
 
@@ -32,7 +34,9 @@ var (
 )
 
 // marks has, for each mark, the languages that it may stand above; nil for any.
-var marks = map[string][]string{"run": {"sh", "go"}, "output": {"text"}, "file": nil, "within": {"go"}, "setup": {"sh"}}
+var marks = map[string][]string{
+	"run": {"sh", "go"}, "output": {"text"}, "file": nil, "within": {"go"}, "setup": {"sh"}, "tested": nil,
+}
 
 // blocks returns the fenced blocks of a document.
 func blocks(document string) ([]block, error) {

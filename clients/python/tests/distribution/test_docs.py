@@ -1,4 +1,4 @@
-"""Every snippet of docs/python and every example is a program that works."""
+"""The Python examples of the manual, of the docstrings and of examples/python work, except those of the libraries."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support import docstrings, manual
 from support.tutorial import follow
 
 ROOT = Path(__file__).resolve().parents[4]
@@ -17,19 +18,8 @@ TIMEOUT_S = 120
 
 pytestmark = pytest.mark.long(ci=True)
 
-
-def snippets() -> list[tuple[str, str]]:
-    """Returns the Python snippets of the pages, each with the place where it begins."""
-    found = []
-    others = ("README.md", "clients/python/README.md", "docs/performance.md")
-    for page in [*(ROOT / name for name in others), *sorted((ROOT / "docs" / "python").glob("*.md"))]:
-        text = page.read_text()
-        for match in re.finditer(r"^```python\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
-            if text.endswith("<!-- file: area.py -->\n", 0, match.start()):
-                continue  # It needs generated stubs, so tests/languages runs it.
-            line = text.count("\n", 0, match.start()) + 2
-            found.append((f"{page.relative_to(ROOT)}:{line}", match.group(1)))
-    return found
+PROGRAMS = [program for page in manual.pages(of_libraries=False) for program in manual.programs(page)]
+SOURCES = docstrings.sources(of_libraries=False)
 
 
 def run(args: list[str]) -> str:
@@ -43,13 +33,33 @@ def run(args: list[str]) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize(("place", "code"), snippets(), ids=lambda value: value if "\n" not in value else "")
-def test_snippet_works(place: str, code: str, tmp_path: Path) -> None:
-    for module in re.findall(r"^(?:from|import) (dask|joblib|numpy|opentelemetry)\b", code, re.MULTILINE):
+@pytest.mark.usefixtures("binary")
+@pytest.mark.parametrize("program", PROGRAMS, ids=lambda program: program.place)
+def test_snippet_works(program: manual.Program, tmp_path: Path) -> None:
+    for module in re.findall(r"^(?:from|import) (dask|joblib|numpy|opentelemetry)\b", program.code, re.MULTILINE):
         pytest.importorskip(module)
-    script = tmp_path / "snippet.py"
-    script.write_text(code)
-    run([str(script)])
+    manual.run(program, tmp_path)
+
+
+@pytest.mark.usefixtures("binary")
+@pytest.mark.parametrize("name", SOURCES)
+def test_docstrings_work(name: str, tmp_path: Path) -> None:
+    docstrings.run(SOURCES[name], tmp_path)
+
+
+def test_a_wrong_output_in_a_page_fails(tmp_path: Path) -> None:
+    page = tmp_path / "page.md"
+    page.write_text("```python\nimport math\n```\n\n```python\nprint(math.isqrt(9))\n```\n```text\n4\n```\n")
+    (program,) = manual.programs(page)
+    with pytest.raises(AssertionError, match="printed\n *3"):
+        manual.run(program, tmp_path)
+
+
+def test_a_wrong_output_in_a_docstring_fails(tmp_path: Path) -> None:
+    source = tmp_path / "source.py"
+    source.write_text('def f():\n    """\n    >>> 1 + 2\n    4\n    """\n')
+    with pytest.raises(AssertionError, match="Got:\n *3"):
+        docstrings.run(source, tmp_path)
 
 
 def test_every_exception_of_the_page_is_there() -> None:
@@ -62,7 +72,7 @@ def test_every_exception_of_the_page_is_there() -> None:
 
 
 def test_the_first_program_of_the_readme_runs_as_a_program_for_ray(tmp_path: Path) -> None:
-    code = next(code for place, code in snippets() if place.startswith("README.md:"))
+    code = manual.programs(ROOT / "README.md")[0].code
     assert run_code(tmp_path, code) == "[0, 1, 4, 9]\n"
     assert run_code(tmp_path, code.replace("mobula", "ray"), "-m", "mobula.ray") == "[0, 1, 4, 9]\n"
 
