@@ -166,9 +166,10 @@ func (c *Child) Gone() <-chan struct{} {
 }
 
 // EndGroup terminates this process at once, and does not return. If the process leads a process group, as a worker
-// does, EndGroup kills the whole group, so that subprocesses of user code do not outlive the worker.
+// does, EndGroup kills the whole group, so that subprocesses of user code do not outlive the worker. KeepsGroup
+// describes the exception.
 func EndGroup(code int) {
-	if pgid, err := syscall.Getpgid(0); err == nil && pgid == os.Getpid() {
+	if pgid, err := syscall.Getpgid(0); err == nil && pgid == os.Getpid() && !KeepsGroup(os.Environ()) {
 		_ = syscall.Kill(-pgid, syscall.SIGKILL) // This also kills this process. The exit below is the fallback.
 	}
 	exit(code)

@@ -16,7 +16,8 @@
 // All forks happen on one goroutine that stays locked to its thread while the pool is open, because the kernel sends
 // the parent-death signal when the forking thread exits. Each worker leads a process group. The pool waits for a
 // worker's exit without reaping it. Its PID, which is also the group's id, therefore cannot be reused until the group
-// has been killed.
+// has been killed. A worker's variables can keep its subprocesses running until the pool closes
+// (takeover.OutlivesWorker).
 //
 // In a dedicated node process (Config.OwnProcess), the pool is also the subreaper that adopts orphans. It also runs a
 // guard process (package guard), which cleans up if the node is killed or stopped.

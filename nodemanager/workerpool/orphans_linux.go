@@ -11,13 +11,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/mobula-dev/mobula/internal/takeover"
 	"github.com/mobula-dev/mobula/internal/takeover/guard"
 )
 
 // orphans manages the subprocesses of workers whose parents have exited. This process is the subreaper, so it becomes
 // their parent. An orphan is reaped when it exits, and killed when the worker that it descends from has exited. If the
 // orphan has left its group and session and cleared its environment, its worker is unknown, and it is killed when no
-// worker remains.
+// worker remains. If its environment lets it outlive its worker, it is killed when the pool closes.
 type orphans struct {
 	pool     string
 	children *children
@@ -51,7 +52,7 @@ func (o *orphans) run(ctx context.Context) {
 		case <-ended:
 		case <-o.kick:
 		}
-		o.sweep()
+		o.sweep(takeover.OutlivesWorker)
 	}
 }
 
@@ -63,16 +64,16 @@ func (o *orphans) requestSweep() {
 	}
 }
 
-// sweep reaps the orphans that have exited and kills those whose worker has exited. It returns how many running orphans
-// it found.
-func (o *orphans) sweep() int {
+// sweep reaps the orphans that have exited and kills those whose worker has exited, unless stays accepts their
+// environment. It returns how many running orphans it found.
+func (o *orphans) sweep(stays func(environment []string) bool) int {
 	procs, err := guard.Children()
 	if err != nil {
 		return 0 // Without /proc, orphans are left to the kernel, which reaps them after this process exits.
 	}
 	self, seen := os.Getpid(), 0
 	for _, p := range procs {
-		if p.Parent == self && !o.children.has(p.PID) && o.reapOrKill(self, p.PID) {
+		if p.Parent == self && !o.children.has(p.PID) && o.reapOrKill(self, p.PID, stays) {
 			seen++
 		}
 	}
@@ -82,9 +83,9 @@ func (o *orphans) sweep() int {
 // reapOrKill reaps or kills one child if it is an orphan, and reports whether it found a running orphan. It checks the
 // process again under the lock. Only then is the PID certain to name the same process, because an orphan's PID becomes
 // free only when it is reaped here.
-func (o *orphans) reapOrKill(self, pid int) bool {
+func (o *orphans) reapOrKill(self, pid int, stays func([]string) bool) bool {
 	worker, _ := guard.Mark(pid, o.pool)
-	workerExited := !o.alive(worker)
+	mustStop := !o.alive(worker) && !stays(guard.Environment(pid))
 	o.children.mu.Lock()
 	defer o.children.mu.Unlock()
 	p, ok := guard.Lookup(pid)
@@ -95,7 +96,7 @@ func (o *orphans) reapOrKill(self, pid int) bool {
 	case p.State == 'Z':
 		_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil) // The status is not needed.
 		return false
-	case workerExited:
+	case mustStop:
 		_ = unix.Kill(pid, unix.SIGKILL) // It may have exited already. Its exit triggers the next sweep.
 	}
 	return true
@@ -112,8 +113,9 @@ func (c *children) has(pid int) bool {
 func (o *orphans) sweepAll(deadline time.Time) error {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	left := o.sweep()
-	for ; left > 0 && time.Now().Before(deadline); left = o.sweep() {
+	none := func([]string) bool { return false }
+	left := o.sweep(none)
+	for ; left > 0 && time.Now().Before(deadline); left = o.sweep(none) {
 		<-tick.C
 	}
 	if left > 0 {

@@ -34,8 +34,9 @@ type Pool struct {
 	guard    *guardLink // nil unless Config.OwnProcess
 	orphans  *orphans   // nil unless Config.OwnProcess
 	stopRun  context.CancelFunc
-	running  sync.WaitGroup // goroutines that run until the pool closes: notify, guard and orphans
-	watchers sync.WaitGroup // one for each process, from admit to its last event
+	stopped  <-chan struct{} // closed by stopRun
+	running  sync.WaitGroup  // goroutines that run until the pool closes: notify, guard and orphans
+	watchers sync.WaitGroup  // one for each process, from admit to its last event
 
 	// events never blocks a sender. A process sends at most two events, and keeps its slot until its Exited event has
 	// been received.
@@ -80,7 +81,7 @@ func Open(cfg Config) (*Pool, error) {
 	}
 	p.forker = newForker()
 	ctx, cancel := context.WithCancel(context.Background())
-	p.stopRun = cancel
+	p.stopRun, p.stopped = cancel, ctx.Done()
 	if cfg.OwnProcess {
 		if err := p.initOwnProcess(ctx); err != nil {
 			cancel()

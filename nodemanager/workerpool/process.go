@@ -44,6 +44,9 @@ type Process struct {
 	// takeoverTimeout is how long the process may take to complete its takeover.
 	takeoverTimeout time.Duration
 	copying         sync.WaitGroup // the two goroutines that read outputs
+	// keepsGroup says that the other processes of its group continue after it has exited. leavesSubprocesses says that
+	// some subprocesses may do so, inside or outside the group.
+	keepsGroup, leavesSubprocesses bool
 
 	served atomic.Bool
 
@@ -136,6 +139,10 @@ func (p *Pool) spawn(spec Spec, kind takeover.Kind, start func(*Process, [2]*os.
 	}
 	if spec.TakeoverTimeout > 0 {
 		pr.takeoverTimeout = spec.TakeoverTimeout
+	}
+	if kind == takeover.KindWorker {
+		env := environment(os.Environ(), p.cfg.InheritEnv, spec, "")
+		pr.keepsGroup, pr.leavesSubprocesses = takeover.KeepsGroup(env), takeover.OutlivesWorker(env)
 	}
 	writers, err := pr.openOutputs()
 	if err == nil {
@@ -293,7 +300,7 @@ func (p *Pool) cleanUp(pr *Process, reap func() (unix.WaitStatus, error), e exit
 	if p.orphans != nil {
 		p.orphans.requestSweep() // Orphans may hold open the pipes that are drained next.
 	}
-	pr.drain()
+	p.drain(pr)
 	if p.guard != nil {
 		p.guard.remove(pr.pid)
 	}
@@ -348,17 +355,31 @@ func stopReading(conn *net.UnixConn) {
 	}
 }
 
-// drain waits until the output has been read to its end.
-func (pr *Process) drain() {
+// drain waits until the output of an exited process has been read to its end. If its subprocesses continue, their
+// output is read until the pool closes, because a write to a closed pipe would kill them.
+func (p *Pool) drain(pr *Process) {
 	done := make(chan struct{})
 	go func() { pr.copying.Wait(); close(done) }()
+	stopReaders := func() {
+		_ = closeAll(pr.outputs[:]) // They were only read from.
+		<-done
+	}
 	select {
 	case <-done:
 	case <-time.After(drainTimeout): // A process outside the group holds the pipes open, or the readers are slow.
 		pr.flushOutput()
+		if pr.leavesSubprocesses {
+			p.running.Go(func() {
+				select {
+				case <-done:
+				case <-p.stopped:
+				}
+				stopReaders()
+			})
+			return
+		}
 	}
-	_ = closeAll(pr.outputs[:]) // They were only read from. Closing them stops the readers.
-	<-done
+	stopReaders()
 }
 
 // flushOutput returns when all output that is in the pipes has been passed on.
@@ -423,7 +444,15 @@ func (pr *Process) stop(grace time.Duration, cause Cause) error {
 
 // kill kills the worker's group at once.
 func (pr *Process) kill(cause Cause) error {
-	return pr.terminate(cause, func() error { return unix.Kill(-pr.pid, syscall.SIGKILL) })
+	return pr.terminate(cause, func() error { return unix.Kill(pr.killTarget(), syscall.SIGKILL) })
+}
+
+// killTarget returns the argument of kill(2) that names the worker and the subprocesses that must stop with it.
+func (pr *Process) killTarget() int {
+	if pr.keepsGroup {
+		return pr.pid
+	}
+	return -pr.pid
 }
 
 // terminate records the cause and calls send. While send runs, mu is held and the PID is valid.
@@ -449,6 +478,6 @@ func (pr *Process) killGroup() {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	if !pr.reaped {
-		_ = unix.Kill(-pr.pid, syscall.SIGKILL) // On some systems this fails if only the zombie remains.
+		_ = unix.Kill(pr.killTarget(), syscall.SIGKILL) // On some systems this fails if only the zombie remains.
 	}
 }

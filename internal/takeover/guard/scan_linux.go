@@ -85,17 +85,22 @@ func parseStat(pid int, stat []byte) (Process, bool) {
 // Mark returns the worker id with which the pool marked a process or one of its ancestors. It returns false if the
 // process has no mark of this pool, or if its environment cannot be read.
 func Mark(pid int, pool string) (worker string, ok bool) {
-	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
-	if err != nil {
-		return "", false
-	}
-	prefix := []byte(EnvMark + "=" + pool + "/")
-	for kv := range bytes.SplitSeq(env, []byte{0}) {
-		if w, found := bytes.CutPrefix(kv, prefix); found {
-			return string(w), true
+	prefix := EnvMark + "=" + pool + "/"
+	for _, entry := range Environment(pid) {
+		if w, found := strings.CutPrefix(entry, prefix); found {
+			return w, true
 		}
 	}
 	return "", false
+}
+
+// Environment returns the variables with which a process was started, or nil if they cannot be read.
+func Environment(pid int) []string {
+	env, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/environ")
+	if err != nil {
+		return nil
+	}
+	return strings.Split(string(env), "\x00")
 }
 
 // sweep kills the pool's processes until none remains or the deadline passes. A process that forks while it is killed

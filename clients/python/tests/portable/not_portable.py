@@ -34,7 +34,8 @@ NOT_PORTABLE = {
         "session/test_poller.py::test_a_driver_does_not_poll_while_it_waits_for_several_calls",
     ],
     ("They start a process that leaves its group, which this back end cannot find."): [
-        "submissions/test_submissions.py::*?setsid?"
+        "submissions/test_submissions.py::*?setsid?",
+        "workers/test_lasting_subprocesses.py",
     ],
     "They read the stacks of workers, which this back end does not offer.": [
         "observability/test_inspect.py::test_a_busy_task_gives_its_stack_*",

@@ -181,9 +181,10 @@ def fail(error: BaseException) -> NoReturn:
 def end_group(status: int) -> NoReturn:
     """Ends this process at once, and its process group when it leads one, as workers do.
 
-    So subprocesses of user code do not outlive it.
+    So subprocesses of user code do not outlive it, unless Ray's variable asks for that.
     """
-    if os.getpgid(0) == os.getpid():
+    keeps_group = os.environ.get("RAY_process_group_cleanup_enabled", "").lower() in ("0", "false")
+    if os.getpgid(0) == os.getpid() and not keeps_group:
         with contextlib.suppress(OSError):
             os.killpg(0, signal.SIGKILL)
     os._exit(status)
