@@ -40,6 +40,14 @@ type Env struct {
 		// interpreter.
 		Start string `json:"start"`
 	} `json:"config"`
+	// hasPluginFields says that the environment has a field that only a plugin can apply.
+	hasPluginFields bool
+}
+
+// ownFields are the fields that Mobula's clients define, except those whose names start with an underscore.
+var ownFields = []string{
+	"conda", "config", "env_vars", "excludes", "npm", "pip", "py_executable", "py_modules", "uv",
+	"worker_process_setup_hook", "working_dir",
 }
 
 // Parse decodes and checks a runtime environment.
@@ -53,6 +61,11 @@ func Parse(text string) (Env, error) {
 	}
 	if err := json.Unmarshal([]byte(text), &r); err != nil {
 		return r, fmt.Errorf("the runtime environment: %w", err)
+	}
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal([]byte(text), &fields) // The text is a JSON object.
+	for name := range fields {
+		r.hasPluginFields = r.hasPluginFields || !strings.HasPrefix(name, "_") && !slices.Contains(ownFields, name)
 	}
 	if s := r.Config.Start; s != "" && s != "fork" && s != "spawn" {
 		return r, fmt.Errorf("config.start of a runtime environment is %q; it can be fork or spawn", s)
@@ -74,12 +87,12 @@ func (r *Env) HasInterpreter() bool {
 
 // Changes reports whether the environment's workers must start through mobula._runtime_env.
 func (r *Env) Changes() bool {
-	return r.WorkingDir != "" || len(r.PyModules) > 0 || r.HasInterpreter() || len(r.Pip) > 0 || len(r.UV) > 0
+	return r.WorkingDir != "" || len(r.PyModules) > 0 || r.Builds()
 }
 
 // Builds reports whether the setup may take long or fail. It then runs once, before all workers.
 func (r *Env) Builds() bool {
-	return r.HasInterpreter() || len(r.Pip) > 0 || len(r.UV) > 0 ||
+	return r.HasInterpreter() || len(r.Pip) > 0 || len(r.UV) > 0 || r.hasPluginFields ||
 		slices.ContainsFunc(append(r.PyModules, r.WorkingDir), IsFetched)
 }
 

@@ -9,8 +9,9 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from mobula._runtime_env import supply
+from mobula._runtime_env.fields import FIELDS
 from mobula._runtime_env.prepare import VERSION, SetupError, installer_variables, prepare
-from mobula._runtime_env.send import UV_PROJECT, received
+from mobula._runtime_env.send import FETCHED, HOOK, UV_PROJECT, received
 from mobula._runtime_env.worker import PATH, USES
 
 if TYPE_CHECKING:
@@ -91,6 +92,18 @@ def _has_project() -> bool:
     return any(os.path.exists(name) for name in ("uv.lock", "pixi.lock", "pixi.toml", "pyproject.toml"))
 
 
+def _apply_plugins(env: Mapping[str, Any], command: list[str], variables: dict[str, str]) -> list[str]:
+    """Adds the plugins' variables to ``variables``, and returns the command of the interpreter."""
+    import shlex
+
+    from mobula._runtime_env import plugins
+
+    context = plugins.apply(env, shlex.join(command))
+    given = env.get("env_vars") or {}  # The node has set these already, and has replaced the ${NAME} in them.
+    variables |= {name: os.path.expandvars(text) for name, text in context.env_vars.items() if given.get(name) != text}
+    return ["bash", "-c", " ".join([*context.command_prefix, "exec", context.py_executable, '"$@"']), "bash"]
+
+
 def main() -> NoReturn:
     """Prepares the environment of this process and becomes its zygote; or only the former."""
     from mobula._session import takeover
@@ -102,6 +115,9 @@ def main() -> NoReturn:
         if UV_PROJECT in env and USES not in os.environ and not env.get("conda"):
             _enter_project(env, options)
         command, directory, path, uses, variables = prepare(env)
+        launcher = command
+        if os.environ.get("RAY_RUNTIME_ENV_PLUGINS") and env.keys() - FIELDS - {FETCHED, HOOK, UV_PROJECT}:
+            launcher = _apply_plugins(env, command, variables)
         if os.environ.get(_ONLY):
             _report(takeover.take())
         for name, entries in ((PATH, path), (USES, uses)):
@@ -114,7 +130,7 @@ def main() -> NoReturn:
         os.environ.update(variables)
         if env.get("py_executable"):
             _offer_to(command)
-        os.execvpe(command[0], [*command, *options, "-m", "mobula._zygote"], os.environ)
+        os.execvpe(launcher[0], [*launcher, *options, "-m", "mobula._zygote"], os.environ)
     except (SetupError, OSError, takeover.TakeoverError) as e:
         _refuse(f"{command[0]}: {e}" if isinstance(e, OSError) and command else str(e))
     except Exception as e:  # of a library that fetches or unpacks: whatever it says is why the environment cannot be

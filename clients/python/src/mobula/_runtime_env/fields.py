@@ -12,7 +12,7 @@ FIELDS = frozenset({
     "config", "conda", "container", "env_vars", "excludes", "image_uri", "java_jars", "nsight", "pip", "py_executable",
     "py_modules", "uv", "worker_process_setup_hook", "working_dir",
 })  # fmt: skip
-"""The fields that have a meaning in Ray. Others are passed on, and do nothing."""
+"""The fields that have a meaning in Ray. Others are passed on, and only plugins apply them."""
 
 _REFUSED = {
     "container": "start the node inside the container",

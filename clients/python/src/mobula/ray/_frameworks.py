@@ -3,6 +3,7 @@
 | Name below ``ray`` | Needed by |
 |---|---|
 | ``_private.runtime_env.constants.RAY_JOB_CONFIG_JSON_ENV_VAR`` | verl |
+| ``_private.runtime_env.plugin``, ``_private.runtime_env.context`` | plugins of runtime environments |
 | ``_private.worker.global_worker.gcs_client``, a property in ``_program/global_worker.py`` | OpenRLHF |
 | ``scripts.scripts.memory_summary`` | NeMo-RL |
 | ``scripts.scripts.main``, ``serve.scripts.cli`` | the scripts ``ray`` and ``serve`` that Ray installs |
@@ -113,6 +114,8 @@ MODULES: Mapping[str, Mapping[str, object]] = {
 """Modules with all their names. The packages above them exist too."""
 
 ALIASES = {
+    "ray._private.runtime_env.context": "mobula._runtime_env.plugins",
+    "ray._private.runtime_env.plugin": "mobula._runtime_env.plugins",
     "ray.runtime_env.runtime_env": "mobula.ray.runtime_env",
     "ray.state": "mobula.ray._private.state",
     "ray.util.accelerators.accelerators": "mobula.ray.util.accelerators",
