@@ -122,3 +122,49 @@ print("got", os.environ["CUSTOMIZED"], mobula.get(task.remote()))
     own = "echo 'OWN = 1' >$(echo e/lib/*/site-packages)/cloudpickle.py; e/bin/python -c 'from cloudpickle import OWN'"
     command = f"python -m venv --without-pip e && PYTHONPATH=$PYTHONPATH:. e/bin/python main.py && {own}"
     assert "got yes 42" in submit(head, tmp_path, command)
+
+
+@pytest.mark.long(ci=True)
+@pytest.mark.parametrize("command", ["uv run --locked main.py", "python other.py"])
+def test_a_command_may_replace_pythonpath(head: Node, project: Path, command: str) -> None:
+    (project / "lib").mkdir()
+    (project / "lib/sitecustomize.py").write_text("import os; os.environ['CUSTOMIZED'] = 'yes'")
+    (project / "other.py").write_text("import ray; print('found', ray.get(ray.put('first')))")
+    for name in ("main.py", "other.py"):
+        (project / name).write_text("import os; assert os.environ['CUSTOMIZED']\n" + (project / name).read_text())
+    assert "found first" in submit(head, project, f"PYTHONPATH=lib {command}")
+
+
+def test_a_task_with_its_own_pythonpath_has_ray_in_its_subprocesses(head: Node, tmp_path: Path) -> None:
+    (tmp_path / "main.py").write_text("""
+import subprocess, sys, ray
+@ray.remote(runtime_env={"env_vars": {"PYTHONPATH": "/elsewhere"}})
+def ask():
+    return subprocess.check_output([sys.executable, "-c", "import ray; print(ray.__name__)"], text=True)
+print("got", ray.get(ask.remote()))
+""")
+    assert "got mobula.ray" in submit(head, tmp_path, "python main.py")
+
+
+@pytest.mark.long(ci=True)
+def test_a_new_environment_has_its_own_pip_and_its_own_google_packages(head: Node, tmp_path: Path) -> None:
+    (tmp_path / "vendor/google/maps").mkdir(parents=True)
+    (tmp_path / "vendor/google/maps/__init__.py").write_text("print('maps imported')")
+    (tmp_path / "main.py").write_text("import sys, google.protobuf; sys.path.append('vendor'); import google.maps")
+    command = "python -m venv e && e/bin/python main.py && ! e/bin/pip show ray && ! e/bin/python -m pip show ray"
+    assert "maps imported" in submit(head, tmp_path, command)
+
+
+@pytest.mark.long(heavy=True)
+def test_a_project_may_lock_older_dependencies_than_mobula_installs(head: Node, tmp_path: Path) -> None:
+    (tmp_path / "main.py").write_text("""
+import ray
+@ray.remote(resources={"far": 1})
+def versions():
+    import cloudpickle, google.protobuf
+    return cloudpickle.__version__, google.protobuf.__version__
+print("got", *ray.get(versions.remote()))
+""")
+    install = "uv pip install --no-config --python e cloudpickle==2.2.1 protobuf==3.20.3"
+    command = f"python -m venv --without-pip e && unset UV_CONFIG_FILE && {install} && e/bin/python main.py"
+    assert "got 2.2.1 3.20.3" in submit(head, tmp_path, command)

@@ -72,6 +72,9 @@ func (s *supervisor) prepare(output *os.File) (command, error) {
 		}
 	}
 	l.export(c.env)
+	if err := l.python.addLaunchers(s.spec.Entrypoint, filepath.Join(s.root, "launchers"), c.env); err != nil {
+		return command{}, err
+	}
 	c.env[envConfig], err = s.jobConfig(given, env)
 	return c, err
 }

@@ -52,6 +52,9 @@ func findPython(ctx context.Context, dir string, vars map[string]string) (python
 	return p, err
 }
 
+// rayPath returns the directory in which "import ray" finds Mobula.
+func (p python) rayPath() string { return filepath.Join(p.Package, "ray", "_path") }
+
 // layout says where the parts of a runtime environment are on this machine. mobula._runtime_env.entrypoint writes it as
 // JSON.
 type layout struct {
@@ -101,7 +104,7 @@ func (l layout) export(vars map[string]string) {
 	maps.Copy(vars, l.Variables)
 	path := l.Path
 	if l.python.Package != "" {
-		path = slices.Concat(path, []string{filepath.Join(l.python.Package, "ray", "_path")})
+		path = slices.Concat(path, []string{l.python.rayPath()})
 		if vars["MOBULA_RAY"] == "" {
 			vars["MOBULA_RAY"] = "1"
 		}

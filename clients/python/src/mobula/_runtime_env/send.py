@@ -25,7 +25,7 @@ UV_PROJECT = "_uv_project"
 """The field with the project of a driver under ``uv run``."""
 
 FETCHED = "_fetched"
-"""The field with the snapshots of the archives that a submission has downloaded, by `prepare.uri_key`."""
+"""The field with the snapshots of the archives that were downloaded for the whole job, by `prepare.uri_key`."""
 
 _INSTALLERS = frozenset({"conda", "pip", "uv"})
 _HOOK_MAX = 64 << 10
@@ -69,8 +69,8 @@ def encode(env: Mapping[str, Any]) -> str:
     hook = out.get("worker_process_setup_hook")
     if hook is not None and not isinstance(hook, str):
         out["worker_process_setup_hook"], out[HOOK] = getattr(hook, "__name__", repr(hook)), _pickled_hook(hook)
-    if "PYTHONPATH" in (variables := out.get("env_vars") or {}) and supply.is_used():  # The workers need it too.
-        out["env_vars"] = {**variables, "PYTHONPATH": supply.variables(variables)["PYTHONPATH"]}
+    if "PYTHONPATH" in (variables := out.get("env_vars") or {}):
+        out["env_vars"] = {**variables, "PYTHONPATH": supply.extend_path(variables["PYTHONPATH"])}
     return json.dumps(out, sort_keys=True, default=str)
 
 
@@ -143,8 +143,6 @@ def fill(out: Any, given: Mapping[str, Any] | None) -> None:
     env: Mapping[str, Any] = process.info.get("runtime_env") or {}
     if given:
         env = merge(env, check_task(given))
-    elif process.worker is None:
-        return  # the node knows that of the job
     if env:
         out.env.update(env.get("env_vars") or {})
         out.runtime_env = encode(env)

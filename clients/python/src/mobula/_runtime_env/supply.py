@@ -14,6 +14,7 @@ VARIABLE = "MOBULA_SUPPLIED"
 """The variable with an entry NAME=DIRECTORY for each supplied module."""
 
 _SITE = "/mobula/_runtime_env/_site"
+_RAY = "/mobula/ray/_path"
 _MODULES = ("mobula", "mobula_ray", "cloudpickle", "google.protobuf", "google._upb")
 
 
@@ -33,6 +34,15 @@ def variables(environment: Mapping[str, str]) -> dict[str, str]:
         VARIABLE: os.pathsep.join(f"{name}={home}" for name, home in homes.items()),
         "PYTHONPATH": os.pathsep.join(filter(None, [homes["mobula"] + _SITE, _other_entries(environment)])),
     }
+
+
+def extend_path(path: str) -> str:
+    """Adds to a worker's own PYTHONPATH the entries by which a submission provides Mobula and ``ray``."""
+    if is_used():
+        path = variables({"PYTHONPATH": path})["PYTHONPATH"]
+    inherited = os.environ.get("PYTHONPATH", "").split(os.pathsep) if "MOBULA_SUBMISSION_UID" in os.environ else []
+    entries = path.split(os.pathsep)
+    return os.pathsep.join([*entries, *(entry for entry in inherited if entry.endswith(_RAY) and entry not in entries)])
 
 
 def withdraw(environment: Mapping[str, str]) -> dict[str, str]:

@@ -70,7 +70,7 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
         They are shortcuts for arrays and importable code, custom serializers, and a live registry.
         """
 
-        dispatch_table: ClassVar[dict[type, Any]] = {**cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
+        dispatch_table: ClassVar[dict[type, Any]] = {**_cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
 
         separates_classes = False  # whether classes may get pickles of their own
         has_separated = False
@@ -148,7 +148,7 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
         now = len(copyreg.dispatch_table), "pyarrow.lib" in sys.modules
         if now != known:
             arrays = _arrow_reducers() if now[1] else {}
-            Pickler.dispatch_table = {**arrays, **cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
+            Pickler.dispatch_table = {**arrays, **_cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
             known = now
         if by_value_modules != _code.by_value:
             _code.known.clear()
@@ -220,9 +220,9 @@ _PYTHON = f"{sys.version_info[0]}.{sys.version_info[1]}"
 
 def reduce_bytecode(code: CodeType) -> tuple[Any, ...]:
     """Reduce a code object, with the name of its file and the version of Python."""
-    from cloudpickle import cloudpickle
+    from mobula import _cloudpickle
 
-    arguments = list(cloudpickle._code_reduce(code)[1])
+    arguments = list(_cloudpickle.Pickler.dispatch_table[CodeType](code)[1])
     # cloudpickle 3.1.3 omits it, so tracebacks would show no file and no line
     arguments[_FILENAME] = "".join(code.co_filename)
     return load_code, (_PYTHON, *arguments)

@@ -27,6 +27,8 @@ class SuppliedFinder:
 
         if name == "google" and "google.protobuf" in self.homes:
             return ModuleSpec(name, None, is_package=True)
+        if name.rpartition(".")[0] == "google" and name not in self.homes:  # sys.path may have grown since then.
+            return PathFinder.find_spec(name, [os.path.join(entry, "google") for entry in sys.path])
         if name not in self.homes:
             return None
         if sys.version_info < (3, 11):  # noqa: UP036
@@ -44,11 +46,20 @@ def _has(name: str) -> bool:
     return any(hasattr(finder, "find_spec") and finder.find_spec(name, None) for finder in sys.meta_path)
 
 
+def _is_pip() -> bool:
+    words = getattr(sys, "orig_argv", [])[1:]
+    program = next((word for word in words if not word.startswith("-")), "")
+    return os.path.basename(program).rstrip("0123456789.") == "pip"
+
+
 def _supply() -> None:
     words = os.environ.get("MOBULA_SUPPLIED", "").split(os.pathsep)
     homes = dict(word.split("=", 1) for word in words if "=" in word)
     has_mobula = _has("mobula")
     if "mobula" not in homes or (has_mobula and _has("cloudpickle") and _has("google")):
+        return
+    if not has_mobula and _is_pip():  # pip would take Ray for installed, and leave out the packages of its extras.
+        sys.path[:] = [entry for entry in sys.path if not entry.endswith("/mobula/ray/_path")]
         return
     if "t" in getattr(sys, "abiflags", ""):  # A free-threaded build would crash in the node's extension modules.
         homes.pop("google._upb", None)
