@@ -148,3 +148,21 @@ def test_all_nodes_run_the_archive_of_a_submissions_entrypoint(binary: str, bran
         group.start("member", *head.join_arguments(), "--resource", "b=1")
         said = output_of(client_of(head), f'python -c "{program}"', runtime_env={"working_dir": branch})
     assert "commits 1 1 1" in said
+
+
+@pytest.mark.parametrize("field", ["working_dir", "py_modules"])
+@pytest.mark.parametrize("is_remote", [False, True])
+def test_all_nodes_run_the_archive_that_the_drivers_node_has_fetched(
+    binary: str, branch: str, field: str, is_remote: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    mobula.shutdown()
+    read = mobula.remote(lambda: __import__("settings").COMMIT)
+    with nodes(binary) as group:
+        head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "a=1")
+        monkeypatch.setenv("RAY_AUTH_TOKEN", head.token)
+        address = head.url.replace("http", "mobula") if is_remote else str(head.directory)
+        with mobula.init(address, runtime_env={field: branch if field == "working_dir" else [branch]}):
+            group.start("member", *head.join_arguments(), "--resource", "b=1")
+            nested = mobula.remote(lambda: mobula.get(read.options(resources={"b": 1}).remote()))
+            refs = [read.options(resources={name: 1}).remote() for name in "ba"]
+            assert mobula.get([*refs, nested.remote()]) == [1, 1, 1]

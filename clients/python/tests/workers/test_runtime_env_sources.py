@@ -67,7 +67,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 
 
 def answer_in(uri: str) -> str:
-    return Path(prepare._fetch(uri, keep_name=False), "answer.txt").read_text()
+    return Path(prepare.fetch(uri, keep_name=False), "answer.txt").read_text()
 
 
 def test_each_login_is_sent(server: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

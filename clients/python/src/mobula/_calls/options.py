@@ -583,7 +583,9 @@ def _bad_runtime_env(value: Mapping[str, Any] | None) -> None:
 
 
 def _fill_runtime_env(out: task_pb2.Options, runtime_env: Mapping[str, Any] | None) -> None:
-    if runtime_env or (process.worker is not None and "runtime_env" in process.info):
+    # The node knows the environment of a driver's job, except for the archives that were fetched after its start.
+    own = process.info.get("runtime_env")
+    if runtime_env or (own is not None and (process.worker is not None or "_fetched" in own)):
         from mobula import _runtime_env
 
         _runtime_env.fill(out, runtime_env)

@@ -101,6 +101,8 @@ def init(
 ) -> Context:
     """Opens this program's session. It joins a running node, or starts a node that stops with this process.
 
+    The call is optional. Without it, the program's first use of Mobula connects with the default options.
+
     Args:
         address: the address of a running node, as ``mobula up`` prints it, or its directory. The ``"host:port"`` of a
             cluster's head joins this machine's node of that cluster. ``"auto"`` joins the node of the only cluster on
@@ -111,12 +113,13 @@ def init(
             machine that is not a node. Several nodes of one cluster are given as a list or with commas. The program
             uses the first one that answers.
         num_cpus: the CPUs of a new node. The default is the number that the machine or the container has.
-        num_gpus: the GPUs of a new node. A fraction is rounded down, with a warning.
+        num_gpus: the GPUs of a new node. The default is the number that the node detects. A fraction is rounded down,
+            with a warning.
         resources: the custom resources of a new node, as quantities by name.
         labels: the labels of a new node, by which tasks and actors can select it.
-        object_store_memory: the capacity of a new node's object store, in bytes.
+        object_store_memory: the capacity of a new node's object store, in bytes. The default is 30 % of the memory.
         local_mode: rejected, as in Ray.
-        ignore_reinit_error: whether a second call returns instead of raising.
+        ignore_reinit_error: whether a second call returns instead of raising. The default is False.
         log_to_driver: whether this process prints worker output. The default is True.
         namespace: the namespace of named actors. The default is a new namespace.
         priority: the job's priority, from -9 to 9. The waiting work of a job with a higher priority starts first. The
@@ -124,7 +127,8 @@ def init(
         reconnect: whether a program that has joined a running node opens a new session after it has lost that node. By
             default it does, unless MOBULA_RECONNECT is 0. With True or with several addresses, a remote driver waits
             only seconds for an unreachable node.
-        runtime_env: the runtime environment of this program's workers.
+        runtime_env: the runtime environment of this program's workers, which has their variables, files and packages.
+            An example is ``{"working_dir": ".", "env_vars": {"STAGE": "test"}}``.
         object_spilling_directory: where a new node spills objects when its object store is full. The default is a
             directory for temporary files.
         include_dashboard: whether a new node serves the dashboard. ``init`` then prints a link that logs a browser in.
@@ -136,7 +140,7 @@ def init(
             ``mobula dashboard DIR`` and ``mobula report``.
         go_setup: the configurations of Go's set-up functions, from generated functions such as ``with_setup``.
         enable_resource_isolation: whether a new node gives each worker its share of contended CPUs, and reserves CPUs
-            and memory for itself. The next three options need it.
+            and memory for itself. The default is False. The next three options need it.
         cgroup_path: the directory of a control group of version 2, in which the node creates its groups. The default
             is the node's own group.
         system_reserved_cpu: the CPUs that are reserved for the node. The default is 5 % of the CPUs, from 1 to 3.
@@ -151,12 +155,32 @@ def init(
             ``logging_config`` is a `mobula.ray.LoggingConfig` for the driver and the workers. ``_node_name`` names a
             new node. ``_skip_env_hook`` skips RAY_RUNTIME_ENV_HOOK. Ray's other options have no effect.
 
+    Returns:
+        The addresses of the node. As a context manager, the result calls `shutdown` on exit.
+
     Raises:
         RuntimeError: a session is already open, or an option is unknown.
         ConnectionError: there is no node to join, or a remote cluster refuses the token or this version of Python.
         ValueError: resources, isolation or history_dir are given for a node that is already running, or any setting
             of a node is given for a remote cluster.
         StaleStubsError: an imported generated package does not match its program or module.
+
+    Examples:
+        Start a node with four CPUs, whatever else runs on this machine:
+
+        >>> import mobula
+        >>> context = mobula.init("local", num_cpus=4, namespace="shop")
+        >>> mobula.cluster_resources()["CPU"]
+        4.0
+        >>> mobula.shutdown()
+
+        In a ``with`` statement, the program disconnects at the end of the block:
+
+        >>> with mobula.init(runtime_env={"env_vars": {"STAGE": "test"}}):
+        ...     mobula.is_initialized()
+        True
+        >>> mobula.is_initialized()
+        False
     """
     process.forked = False  # a forked child may open its own session
     check_running()
@@ -307,6 +331,10 @@ def auto_init() -> None:
     reconnect = sys.modules.get("mobula._program.reconnect")
     if reconnect is not None and isinstance(threading.current_thread(), reconnect.HookThread):
         raise RuntimeError("the program has shut down")
+    if os.environ.get("RAY_ENABLE_AUTO_CONNECT") == "0":
+        from mobula.exceptions import RaySystemError
+
+        raise RaySystemError("Ray has not been started yet. Call init() first, because RAY_ENABLE_AUTO_CONNECT is 0.")
     init()
 
 
@@ -390,6 +418,10 @@ def _open(
         if opened.helper is None:
             submission.report_job(opened.session.job_id)
         _after_open(opened)
+        if opened.environment and directory is not None:
+            from mobula._program import archives
+
+            archives.pin(opened.session)
         if hello.reconnects:
             from mobula._program.reconnect import Reconnector
 
@@ -479,6 +511,21 @@ def shutdown(*, wait_for_processes: bool = True, _exiting_interpreter: bool = Fa
     If an exception such as Ctrl-C interrupts this function, it propagates immediately, and the shutdown still completes
     in the background. If this function is called while an exception is being handled, as in a ``finally`` block, the
     job is listed as failed.
+
+    Args:
+        wait_for_processes: has no effect. The function always waits for a node that it stops.
+        _exiting_interpreter: has no effect.
+
+    Examples:
+        A program shuts down by itself when it exits. Call this function to connect again with other options:
+
+        >>> import mobula
+        >>> context = mobula.init("local", num_cpus=1)
+        >>> mobula.shutdown()
+        >>> context = mobula.init("local", num_cpus=2)
+        >>> mobula.cluster_resources()["CPU"]
+        2.0
+        >>> mobula.shutdown()
     """
     if process.worker is not None or process.session is None:
         return

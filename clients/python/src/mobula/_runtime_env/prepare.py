@@ -37,11 +37,11 @@ def prepare(env: Mapping[str, Any]) -> Prepared:
     directory = ""
     fetched = env.get(FETCHED) or {}
     if env.get("working_dir"):
-        directory = _fetch(fetched.get(uri_key(env["working_dir"]), env["working_dir"]), keep_name=False)
+        directory = fetch(fetched.get(uri_key(env["working_dir"]), env["working_dir"]), keep_name=False)
         path.append(directory)
         uses.append(directory)
     for module in env.get("py_modules") or ():
-        entry = _fetch(fetched.get(uri_key(module), module), keep_name=True)
+        entry = fetch(fetched.get(uri_key(module), module), keep_name=uri_key(module) not in fetched)
         path.append(entry)
         uses.append(entry)
     _localize_python_path()
@@ -110,7 +110,7 @@ def _install(tool: str, env: Mapping[str, Any], prepared: Prepared) -> Prepared:
     return prepared._replace(command=[python], uses=prepared.uses + uses, variables=active)
 
 
-def _fetch(uri: str, *, keep_name: bool) -> str:
+def fetch(uri: str, *, keep_name: bool) -> str:
     """Returns the directory that a URI names, unpacking and, if need be, downloading an archive."""
     scheme, _, rest = uri.partition("://")
     if scheme == "file":
