@@ -10,16 +10,12 @@ import (
 
 // programVariables have no effect on the workers and the submissions that inherit them from a node.
 var programVariables = []struct{ name, why string }{
-	{"RAY_CGRAPH_get_timeout", "pass a timeout to get"},
 	{"RAY_CLIENT_RECONNECT_GRACE_PERIOD", "set MOBULA_RECONNECT_GRACE_SECONDS for the node"},
 	{"RAY_DEBUG", `use breakpoint() and "mobula debug"`},
-	{"RAY_ENABLE_AUTO_CONNECT", "the first call always opens a session"},
 	{"RAY_LD_PRELOAD_ON_WORKERS", "set LD_PRELOAD in env_vars"},
 	{"RAY_NUM_THREADS_ENV_VARS", "only OMP_NUM_THREADS follows num_cpus, so set the others in env_vars"},
 	{"RAY_enable_export_api_write", "use the state API or history_dir"},
 	{"RAY_enable_export_api_write_config", "use the state API or history_dir"},
-	{"RAY_kill_child_processes_on_worker_exit", "a worker's subprocesses are always killed when it exits"},
-	{"RAY_process_group_cleanup_enabled", "a worker's subprocesses are always killed when it exits"},
 	{"RAY_scheduler_spread_threshold", `use scheduling_strategy="SPREAD" or a placement group`},
 	{"RAY_worker_niceness", "use enable_resource_isolation"},
 }
@@ -37,8 +33,7 @@ var libraryVariables = []string{
 
 // onByDefault are the switches that ask for something only when they are turned off.
 var onByDefault = []string{
-	"RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_ENABLE_AUTO_CONNECT", "RAY_TRAIN_V2_ENABLED",
-	"RAY_kill_child_processes_on_worker_exit", "RAY_process_group_cleanup_enabled",
+	"RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_TRAIN_V2_ENABLED",
 }
 
 // asksForSomething reports whether a variable's value differs from what happens anyway.

@@ -34,7 +34,6 @@ func applyVariables(cfg *agent.Config) (notes []string) {
 		{"RAY_LOG_TO_STDERR", `use "mobula logs"`},
 		{"RAY_ROTATION_BACKUP_COUNT", "a node rotates its logs at fixed limits"},
 		{"RAY_ROTATION_MAX_BYTES", "a node rotates its logs at fixed limits"},
-		{"RAY_RUNTIME_ENV_PLUGINS", "use worker_process_setup_hook or RAY_RUNTIME_ENV_HOOK"},
 		{"RAY_START_HOOK", "this command runs no Python"},
 		{"RAY_SYMMETRIC_RUN_CLUSTER_WAIT_TIMEOUT", "use --join-timeout"},
 		{"RAY_USE_MULTIPROCESSING_CPU_COUNT", "use --num-cpus"},

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+import time
 import types
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +17,7 @@ import mobula
 from mobula._gen import session_pb2, state_pb2
 from mobula._program import logging_config, ray_variables, state
 from mobula._program.logs import Deduplicator, Printer
+from mobula.dag import InputNode
 
 ROOT = Path(__file__).resolve().parents[4]
 
@@ -153,6 +155,28 @@ def test_a_jobs_env_vars_give_one_warning_too(
     variables = {"RAY_DATA_ENFORCE_SCHEMAS": "1", "RAY_DEBUG": "1", "RAY_task_oom_retries": "0"}
     mobula.init("local", num_cpus=1, runtime_env={"env_vars": {**variables, "RAY_LOG_TO_STDERR": "0"}})
     assert sorted(message.split()[0] for message in caplog.messages) == list(variables)
+
+
+def test_a_variable_turns_the_automatic_init_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("RAY_ENABLE_AUTO_CONNECT", "0")
+    with pytest.raises(mobula.exceptions.RaySystemError, match="Call init"):
+        mobula.put(1)
+    mobula.init("local", num_cpus=1)
+    assert mobula.get(mobula.put(1)) == 1
+
+
+def test_a_variable_limits_the_wait_for_a_compiled_graph(monkeypatch: pytest.MonkeyPatch) -> None:
+    @mobula.remote
+    class Stage:
+        def run(self, seconds: float) -> None:
+            time.sleep(seconds)
+
+    monkeypatch.setenv("RAY_CGRAPH_get_timeout", "1")
+    mobula.init("local", num_cpus=1)
+    with InputNode() as seconds:
+        graph = Stage.remote().run.bind(seconds).experimental_compile()
+    with pytest.raises(mobula.exceptions.RayChannelTimeoutError, match="within 1 s"):
+        mobula.get(graph.execute(30))
 
 
 def test_ray_start_knows_the_same_variables() -> None:

@@ -17,23 +17,18 @@ _UV_HOOK = "ray._private.runtime_env.uv_runtime_env_hook.hook"
 
 WITHOUT_EFFECT = {
     "RAY_BACKEND_LOG_JSON": "a node writes its own log as text",
-    "RAY_CGRAPH_get_timeout": "pass a timeout to get",
     "RAY_CLIENT_RECONNECT_GRACE_PERIOD": "set MOBULA_RECONNECT_GRACE_SECONDS for the node",
     "RAY_DEBUG": "use breakpoint() and `mobula debug`",
     "RAY_DEFAULT_OBJECT_STORE_MAX_MEMORY_BYTES": "use object_store_memory",
     "RAY_DEFAULT_OBJECT_STORE_MEMORY_PROPORTION": "use object_store_memory",
-    "RAY_ENABLE_AUTO_CONNECT": "the first call always opens a session",
     "RAY_LD_PRELOAD_ON_WORKERS": "set LD_PRELOAD in env_vars",
     "RAY_LOG_TO_STDERR": "use `mobula logs`",
     "RAY_NUM_THREADS_ENV_VARS": "only OMP_NUM_THREADS follows num_cpus, so set the others in env_vars",
     "RAY_ROTATION_BACKUP_COUNT": "a node rotates its logs at fixed limits",
     "RAY_ROTATION_MAX_BYTES": "a node rotates its logs at fixed limits",
-    "RAY_RUNTIME_ENV_PLUGINS": "use worker_process_setup_hook or RAY_RUNTIME_ENV_HOOK",
     "RAY_USE_MULTIPROCESSING_CPU_COUNT": "use num_cpus",
     "RAY_enable_export_api_write": "use the state API or history_dir",
     "RAY_enable_export_api_write_config": "use the state API or history_dir",
-    "RAY_kill_child_processes_on_worker_exit": "a worker's subprocesses are always killed when it exits",
-    "RAY_process_group_cleanup_enabled": "a worker's subprocesses are always killed when it exits",
     "RAY_scheduler_spread_threshold": 'use scheduling_strategy="SPREAD" or a placement group',
     "RAY_worker_niceness": "use enable_resource_isolation",
 }
@@ -51,8 +46,7 @@ OF_LIBRARIES = (
 """Such variables of Ray's libraries. They work if the program uses those libraries."""
 
 ON_BY_DEFAULT = frozenset({
-    "RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_ENABLE_AUTO_CONNECT", "RAY_TRAIN_V2_ENABLED",
-    "RAY_kill_child_processes_on_worker_exit", "RAY_process_group_cleanup_enabled",
+    "RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_TRAIN_V2_ENABLED",
 })  # fmt: skip
 """Of both kinds, the switches that ask for something only when they are turned off."""
 
@@ -112,6 +106,7 @@ def warn_about_env_vars(variables: Mapping[str, str]) -> None:
 def warn_about_ignored(remote_address: str | None) -> None:
     """Logs the warnings for this program's own variables."""
     warn_about_variables(os.environ)
+    read("RAY_CGRAPH_get_timeout", int)
     if remote_address and not remote_address.startswith("mobulas://") and is_on("RAY_USE_TLS"):
         _warn("RAY_USE_TLS", "this connection is not encrypted. Use a mobulas:// address")
 

@@ -7,6 +7,7 @@ rules for graphs, inputs and refs are the same as in Ray. Features that need cha
 
 from __future__ import annotations
 
+import os
 from collections.abc import Generator, Mapping
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -18,6 +19,12 @@ from mobula._calls.graph.inputs import DAGInputData
 if TYPE_CHECKING:
     from mobula._calls.graph.nodes import DAGNode
     from mobula._calls.refs import ObjectRef
+
+
+def _default_timeout() -> float | None:
+    """Returns the seconds of RAY_CGRAPH_get_timeout, or None for no limit. ``init`` warns about a malformed value."""
+    text = os.environ.get("RAY_CGRAPH_get_timeout", "")
+    return int(text) if text.isdecimal() else None
 
 
 class CompiledDAG:
@@ -139,6 +146,8 @@ class CompiledDAGRef:
         """Returns the value. It may succeed only once. Raises RayChannelTimeoutError after timeout seconds."""
         if self._ref is None:
             raise ValueError("ray.get() can only be called once on a CompiledDAGRef, and it was already called.")
+        if timeout is None:
+            timeout = _default_timeout()
         try:
             value = get(self._ref, timeout=timeout)
         except exceptions.GetTimeoutError as e:
