@@ -130,6 +130,9 @@ func mergeActor(row, other *mobulav1.ActorInfo) {
 	if row.Labels == nil {
 		row.Labels = other.GetLabels()
 	}
+	if row.LabelSelector == nil && row.FallbackStrategy == nil {
+		row.LabelSelector, row.FallbackStrategy = other.GetLabelSelector(), other.GetFallbackStrategy()
+	}
 	if row.Resources == nil {
 		row.Resources = other.GetResources()
 	}

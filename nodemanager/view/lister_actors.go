@@ -103,7 +103,9 @@ func (ls *Lister) actorRow(a *kernel.Actor) *mobulav1.ActorInfo {
 		Record: record, WaitingCalls: uint64(a.Waiting()), RunningCalls: uint64(len(a.InFlight())),
 		CallSite: a.Creation.From.CallSite(a.Creation.First.CallSite), Labels: a.Template.Options.GetLabels(),
 		Resources: resourcesOf(a.Template), RuntimeEnv: redact.URLs(a.Template.Options.GetRuntimeEnv()),
-		Use: a.MeasuredUse().Row(),
+		LabelSelector:    a.Template.Options.GetLabelSelector(),
+		FallbackStrategy: a.Template.Options.GetFallbackStrategy(),
+		Use:              a.MeasuredUse().Row(),
 	}
 	if len(record.GetWorkerId()) > 0 {
 		row.ReprName = a.LastWorker.ActorRepr

@@ -208,6 +208,7 @@ func templateRow(t *kernel.Template, name string) *mobulav1.TaskInfo {
 	row := &mobulav1.TaskInfo{
 		JobId: bytes.Clone(t.Job.ID[:]), Function: t.Name, Kind: t.Kind, Name: name, Labels: t.Options.GetLabels(),
 		Language: t.Language, Resources: resourcesOf(t), RuntimeEnv: redact.URLs(t.Options.GetRuntimeEnv()),
+		LabelSelector: t.Options.GetLabelSelector(), FallbackStrategy: t.Options.GetFallbackStrategy(),
 	}
 	if t.Group != nil {
 		row.PlacementGroupId = bytes.Clone(t.Group.ID[:])

@@ -1721,9 +1721,13 @@ type TaskInfo struct {
 	// Whether it is queued, and no live node has the resources or the labels that it needs.
 	Infeasible bool `protobuf:"varint,26,opt,name=infeasible,proto3" json:"infeasible,omitempty"`
 	// What its last attempt has used. It is not set if that attempt was too short to be measured.
-	Use           *WorkUse `protobuf:"bytes,32,opt,name=use,proto3" json:"use,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Use *WorkUse `protobuf:"bytes,32,opt,name=use,proto3" json:"use,omitempty"`
+	// The conditions on its node's labels, as in Options.
+	LabelSelector map[string]string `protobuf:"bytes,33,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The alternatives to label_selector, as in Options.
+	FallbackStrategy []string `protobuf:"bytes,34,rep,name=fallback_strategy,json=fallbackStrategy,proto3" json:"fallback_strategy,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TaskInfo) Reset() {
@@ -1941,6 +1945,20 @@ func (x *TaskInfo) GetInfeasible() bool {
 func (x *TaskInfo) GetUse() *WorkUse {
 	if x != nil {
 		return x.Use
+	}
+	return nil
+}
+
+func (x *TaskInfo) GetLabelSelector() map[string]string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return nil
+}
+
+func (x *TaskInfo) GetFallbackStrategy() []string {
+	if x != nil {
+		return x.FallbackStrategy
 	}
 	return nil
 }
@@ -2561,9 +2579,13 @@ type ActorInfo struct {
 	// What its incarnations on its present node have used. It is not set until the actor has been measured.
 	Use *WorkUse `protobuf:"bytes,14,opt,name=use,proto3" json:"use,omitempty"`
 	// The text that a Python actor's own __repr__ has returned after its constructor, at most 1 KiB; otherwise empty.
-	ReprName      string `protobuf:"bytes,15,opt,name=repr_name,json=reprName,proto3" json:"repr_name,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReprName string `protobuf:"bytes,15,opt,name=repr_name,json=reprName,proto3" json:"repr_name,omitempty"`
+	// The conditions on its node's labels, as in Options.
+	LabelSelector map[string]string `protobuf:"bytes,16,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The alternatives to label_selector, as in Options.
+	FallbackStrategy []string `protobuf:"bytes,17,rep,name=fallback_strategy,json=fallbackStrategy,proto3" json:"fallback_strategy,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ActorInfo) Reset() {
@@ -2664,6 +2686,20 @@ func (x *ActorInfo) GetReprName() string {
 		return x.ReprName
 	}
 	return ""
+}
+
+func (x *ActorInfo) GetLabelSelector() map[string]string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return nil
+}
+
+func (x *ActorInfo) GetFallbackStrategy() []string {
+	if x != nil {
+		return x.FallbackStrategy
+	}
+	return nil
 }
 
 // ListActorsRequest asks for actors. Filters that are set must all match.
@@ -5684,7 +5720,8 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\fR\tclusterId\"\x11\n" +
 	"\x0fGetClockRequest\"+\n" +
 	"\x10GetClockResponse\x12\x17\n" +
-	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\xcc\b\n" +
+	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\x8a\n" +
+	"\n" +
 	"\bTaskInfo\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x12\x1a\n" +
@@ -5717,13 +5754,18 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"infeasible\x18\x1a \x01(\bR\n" +
 	"infeasible\x12$\n" +
-	"\x03use\x18  \x01(\v2\x12.mobula.v1.WorkUseR\x03use\x1a9\n" +
+	"\x03use\x18  \x01(\v2\x12.mobula.v1.WorkUseR\x03use\x12M\n" +
+	"\x0elabel_selector\x18! \x03(\v2&.mobula.v1.TaskInfo.LabelSelectorEntryR\rlabelSelector\x12+\n" +
+	"\x11fallback_strategy\x18\" \x03(\tR\x10fallbackStrategy\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"d\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +
+	"\x12LabelSelectorEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"d\n" +
 	"\aWorkUse\x12*\n" +
 	"\x11peak_memory_bytes\x18\x01 \x01(\x04R\x0fpeakMemoryBytes\x12\x15\n" +
 	"\x06cpu_ns\x18\x02 \x01(\x03R\x05cpuNs\x12\x16\n" +
@@ -5773,7 +5815,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12/\n" +
 	"\bcoverage\x18\x03 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12\x1f\n" +
 	"\vby_executor\x18\x14 \x01(\bR\n" +
-	"byExecutor\"\xaa\x04\n" +
+	"byExecutor\"\xe9\x05\n" +
 	"\tActorInfo\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.mobula.v1.ActorRecordR\x06record\x12#\n" +
 	"\rwaiting_calls\x18\x02 \x01(\x04R\fwaitingCalls\x12#\n" +
@@ -5785,13 +5827,18 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\vruntime_env\x18\b \x01(\tR\n" +
 	"runtimeEnv\x12$\n" +
 	"\x03use\x18\x0e \x01(\v2\x12.mobula.v1.WorkUseR\x03use\x12\x1b\n" +
-	"\trepr_name\x18\x0f \x01(\tR\breprName\x1a9\n" +
+	"\trepr_name\x18\x0f \x01(\tR\breprName\x12N\n" +
+	"\x0elabel_selector\x18\x10 \x03(\v2'.mobula.v1.ActorInfo.LabelSelectorEntryR\rlabelSelector\x12+\n" +
+	"\x11fallback_strategy\x18\x11 \x03(\tR\x10fallbackStrategy\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xa8\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +
+	"\x12LabelSelectorEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa8\x02\n" +
 	"\x11ListActorsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12.\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x16.mobula.v1.ActorStatusR\x06status\x12\x15\n" +
@@ -6141,7 +6188,7 @@ func file_mobula_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_mobula_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_mobula_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_mobula_v1_state_proto_goTypes = []any{
 	(Scope)(0),                          // 0: mobula.v1.Scope
 	(TaskState)(0),                      // 1: mobula.v1.TaskState
@@ -6212,23 +6259,25 @@ var file_mobula_v1_state_proto_goTypes = []any{
 	(*ShutdownResponse)(nil),            // 66: mobula.v1.ShutdownResponse
 	nil,                                 // 67: mobula.v1.TaskInfo.LabelsEntry
 	nil,                                 // 68: mobula.v1.TaskInfo.ResourcesEntry
-	nil,                                 // 69: mobula.v1.ActorInfo.LabelsEntry
-	nil,                                 // 70: mobula.v1.ActorInfo.ResourcesEntry
-	(*NodeRecord)(nil),                  // 71: mobula.v1.NodeRecord
-	(TemplateKind)(0),                   // 72: mobula.v1.TemplateKind
-	(ErrorKind)(0),                      // 73: mobula.v1.ErrorKind
-	(Language)(0),                       // 74: mobula.v1.Language
-	(*ActorRecord)(nil),                 // 75: mobula.v1.ActorRecord
-	(ActorStatus)(0),                    // 76: mobula.v1.ActorStatus
-	(*JobRecord)(nil),                   // 77: mobula.v1.JobRecord
-	(JobStatus)(0),                      // 78: mobula.v1.JobStatus
-	(Isolation)(0),                      // 79: mobula.v1.Isolation
-	(*PlacementGroupInfo)(nil),          // 80: mobula.v1.PlacementGroupInfo
-	(PlacementGroupInfo_State)(0),       // 81: mobula.v1.PlacementGroupInfo.State
+	nil,                                 // 69: mobula.v1.TaskInfo.LabelSelectorEntry
+	nil,                                 // 70: mobula.v1.ActorInfo.LabelsEntry
+	nil,                                 // 71: mobula.v1.ActorInfo.ResourcesEntry
+	nil,                                 // 72: mobula.v1.ActorInfo.LabelSelectorEntry
+	(*NodeRecord)(nil),                  // 73: mobula.v1.NodeRecord
+	(TemplateKind)(0),                   // 74: mobula.v1.TemplateKind
+	(ErrorKind)(0),                      // 75: mobula.v1.ErrorKind
+	(Language)(0),                       // 76: mobula.v1.Language
+	(*ActorRecord)(nil),                 // 77: mobula.v1.ActorRecord
+	(ActorStatus)(0),                    // 78: mobula.v1.ActorStatus
+	(*JobRecord)(nil),                   // 79: mobula.v1.JobRecord
+	(JobStatus)(0),                      // 80: mobula.v1.JobStatus
+	(Isolation)(0),                      // 81: mobula.v1.Isolation
+	(*PlacementGroupInfo)(nil),          // 82: mobula.v1.PlacementGroupInfo
+	(PlacementGroupInfo_State)(0),       // 83: mobula.v1.PlacementGroupInfo.State
 }
 var file_mobula_v1_state_proto_depIdxs = []int32{
 	12, // 0: mobula.v1.Coverage.missing:type_name -> mobula.v1.MissingNode
-	71, // 1: mobula.v1.NodeInfo.record:type_name -> mobula.v1.NodeRecord
+	73, // 1: mobula.v1.NodeInfo.record:type_name -> mobula.v1.NodeRecord
 	13, // 2: mobula.v1.NodeInfo.resources:type_name -> mobula.v1.ResourceUse
 	14, // 3: mobula.v1.NodeInfo.store:type_name -> mobula.v1.StoreUse
 	16, // 4: mobula.v1.NodeInfo.problems:type_name -> mobula.v1.NodeProblem
@@ -6236,115 +6285,117 @@ var file_mobula_v1_state_proto_depIdxs = []int32{
 	15, // 6: mobula.v1.GetStatusResponse.node:type_name -> mobula.v1.NodeInfo
 	17, // 7: mobula.v1.GetStatusResponse.tasks:type_name -> mobula.v1.TaskCounts
 	18, // 8: mobula.v1.GetStatusResponse.workers:type_name -> mobula.v1.WorkerCounts
-	72, // 9: mobula.v1.TaskInfo.kind:type_name -> mobula.v1.TemplateKind
+	74, // 9: mobula.v1.TaskInfo.kind:type_name -> mobula.v1.TemplateKind
 	1,  // 10: mobula.v1.TaskInfo.state:type_name -> mobula.v1.TaskState
 	67, // 11: mobula.v1.TaskInfo.labels:type_name -> mobula.v1.TaskInfo.LabelsEntry
-	73, // 12: mobula.v1.TaskInfo.error_kind:type_name -> mobula.v1.ErrorKind
-	74, // 13: mobula.v1.TaskInfo.language:type_name -> mobula.v1.Language
+	75, // 12: mobula.v1.TaskInfo.error_kind:type_name -> mobula.v1.ErrorKind
+	76, // 13: mobula.v1.TaskInfo.language:type_name -> mobula.v1.Language
 	68, // 14: mobula.v1.TaskInfo.resources:type_name -> mobula.v1.TaskInfo.ResourcesEntry
 	24, // 15: mobula.v1.TaskInfo.use:type_name -> mobula.v1.WorkUse
-	1,  // 16: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
-	0,  // 17: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
-	23, // 18: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
-	11, // 19: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 20: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
-	72, // 21: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
-	1,  // 22: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
-	29, // 23: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
-	11, // 24: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	75, // 25: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
-	69, // 26: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
-	70, // 27: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
-	24, // 28: mobula.v1.ActorInfo.use:type_name -> mobula.v1.WorkUse
-	76, // 29: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
-	0,  // 30: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
-	31, // 31: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
-	11, // 32: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
-	2,  // 33: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
-	34, // 34: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
-	2,  // 35: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
-	0,  // 36: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
-	35, // 37: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
-	11, // 38: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 39: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
-	15, // 40: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
-	11, // 41: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
-	77, // 42: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
-	78, // 43: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
-	0,  // 44: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
-	40, // 45: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
-	11, // 46: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
-	3,  // 47: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
-	74, // 48: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
-	79, // 49: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
-	4,  // 50: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
-	25, // 51: mobula.v1.WorkerInfo.running:type_name -> mobula.v1.RunningWork
-	3,  // 52: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
-	0,  // 53: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
-	43, // 54: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
-	11, // 55: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
-	80, // 56: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
-	81, // 57: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	0,  // 58: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
-	46, // 59: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
-	11, // 60: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
-	5,  // 61: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
-	0,  // 62: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
-	49, // 63: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
-	11, // 64: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
-	6,  // 65: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
-	7,  // 66: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
-	8,  // 67: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
-	0,  // 68: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
-	52, // 69: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
-	11, // 70: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 71: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
-	55, // 72: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
-	11, // 73: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
-	9,  // 74: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
-	0,  // 75: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
-	0,  // 76: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
-	62, // 77: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
-	10, // 78: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
-	19, // 79: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
-	21, // 80: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
-	26, // 81: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
-	28, // 82: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
-	32, // 83: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
-	36, // 84: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
-	38, // 85: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
-	41, // 86: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
-	44, // 87: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
-	47, // 88: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
-	50, // 89: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
-	53, // 90: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
-	56, // 91: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
-	58, // 92: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
-	60, // 93: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
-	63, // 94: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
-	65, // 95: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
-	20, // 96: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
-	22, // 97: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
-	27, // 98: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
-	30, // 99: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
-	33, // 100: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
-	37, // 101: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
-	39, // 102: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
-	42, // 103: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
-	45, // 104: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
-	48, // 105: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
-	51, // 106: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
-	54, // 107: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
-	57, // 108: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
-	59, // 109: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
-	61, // 110: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
-	64, // 111: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
-	66, // 112: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
-	96, // [96:113] is the sub-list for method output_type
-	79, // [79:96] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	69, // 16: mobula.v1.TaskInfo.label_selector:type_name -> mobula.v1.TaskInfo.LabelSelectorEntry
+	1,  // 17: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
+	0,  // 18: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
+	23, // 19: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
+	11, // 20: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 21: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
+	74, // 22: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
+	1,  // 23: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
+	29, // 24: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
+	11, // 25: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	77, // 26: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
+	70, // 27: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
+	71, // 28: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
+	24, // 29: mobula.v1.ActorInfo.use:type_name -> mobula.v1.WorkUse
+	72, // 30: mobula.v1.ActorInfo.label_selector:type_name -> mobula.v1.ActorInfo.LabelSelectorEntry
+	78, // 31: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
+	0,  // 32: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
+	31, // 33: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
+	11, // 34: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
+	2,  // 35: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
+	34, // 36: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
+	2,  // 37: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
+	0,  // 38: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
+	35, // 39: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
+	11, // 40: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 41: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
+	15, // 42: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
+	11, // 43: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
+	79, // 44: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
+	80, // 45: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
+	0,  // 46: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
+	40, // 47: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
+	11, // 48: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
+	3,  // 49: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
+	76, // 50: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
+	81, // 51: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
+	4,  // 52: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
+	25, // 53: mobula.v1.WorkerInfo.running:type_name -> mobula.v1.RunningWork
+	3,  // 54: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
+	0,  // 55: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
+	43, // 56: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
+	11, // 57: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
+	82, // 58: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
+	83, // 59: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	0,  // 60: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
+	46, // 61: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
+	11, // 62: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
+	5,  // 63: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
+	0,  // 64: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
+	49, // 65: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
+	11, // 66: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
+	6,  // 67: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
+	7,  // 68: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
+	8,  // 69: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
+	0,  // 70: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
+	52, // 71: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
+	11, // 72: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 73: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
+	55, // 74: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
+	11, // 75: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
+	9,  // 76: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
+	0,  // 77: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
+	0,  // 78: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
+	62, // 79: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
+	10, // 80: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
+	19, // 81: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
+	21, // 82: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
+	26, // 83: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
+	28, // 84: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
+	32, // 85: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
+	36, // 86: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
+	38, // 87: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
+	41, // 88: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
+	44, // 89: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
+	47, // 90: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
+	50, // 91: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
+	53, // 92: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
+	56, // 93: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
+	58, // 94: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
+	60, // 95: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
+	63, // 96: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
+	65, // 97: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
+	20, // 98: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
+	22, // 99: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
+	27, // 100: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
+	30, // 101: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
+	33, // 102: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
+	37, // 103: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
+	39, // 104: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
+	42, // 105: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
+	45, // 106: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
+	48, // 107: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
+	51, // 108: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
+	54, // 109: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
+	57, // 110: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
+	59, // 111: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
+	61, // 112: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
+	64, // 113: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
+	66, // 114: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
+	98, // [98:115] is the sub-list for method output_type
+	81, // [81:98] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_state_proto_init() }
@@ -6364,7 +6415,7 @@ func file_mobula_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_state_proto_rawDesc), len(file_mobula_v1_state_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   60,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

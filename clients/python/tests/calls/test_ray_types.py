@@ -12,7 +12,7 @@ import mobula
 from mobula.job_submission import JobDetails, JobStatus
 from mobula.ray import LoggingConfig
 from mobula.runtime_env import RuntimeEnv
-from mobula.util.state import list_actors
+from mobula.util.state import list_actors, list_tasks
 
 
 @pytest.mark.usefixtures("node")
@@ -55,3 +55,23 @@ def test_an_actor_is_listed_with_its_own_name() -> None:
     mobula.get(shard.__ray_ready__.remote())
     (row,) = list_actors(filters=[("repr_name", "=", "Shard(east)")])
     assert row.class_name == "Shard" and "repr_name" in row.columns()
+
+
+@pytest.mark.usefixtures("node")
+def test_rows_show_the_label_selector_and_its_fallbacks() -> None:
+    options = {
+        "label_selector": {"zone": "in(a,b)"},
+        "fallback_strategy": [{"label_selector": {"a": "!b", "c": "!in(d,e)"}}],
+    }
+    ref = mobula.remote(name="selected", **options)(lambda: 1).remote()
+    actor = mobula.remote(name="selected", num_cpus=0, **options)(type("Selected", (), {})).remote()
+    mobula.get([ref, actor.__ray_ready__.remote()])
+    for rows in (list_tasks, list_actors):
+        row = rows(filters=[("name", "=", "selected")])[0]
+        assert {name: row[name] for name in options} == options
+
+
+@pytest.mark.usefixtures("node")
+def test_a_filter_on_a_column_without_values_gives_a_warning() -> None:
+    with pytest.warns(UserWarning, match="is_debugger_paused"):
+        list_tasks(filters=[("is_debugger_paused", "=", True)])

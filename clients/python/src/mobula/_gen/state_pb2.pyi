@@ -329,7 +329,7 @@ class GetClockResponse(_message.Message):
     def __init__(self, unix_ns: _Optional[int] = ...) -> None: ...
 
 class TaskInfo(_message.Message):
-    __slots__ = ("task_id", "job_id", "function", "kind", "state", "attempt", "actor_id", "worker_id", "pid", "submitted_unix_ns", "missing_args", "call_site", "error", "name", "labels", "begun_unix_ns", "ended_unix_ns", "parent_task_id", "error_kind", "language", "resources", "placement_group_id", "runtime_env", "args_ready_unix_ns", "node_id", "infeasible", "use")
+    __slots__ = ("task_id", "job_id", "function", "kind", "state", "attempt", "actor_id", "worker_id", "pid", "submitted_unix_ns", "missing_args", "call_site", "error", "name", "labels", "begun_unix_ns", "ended_unix_ns", "parent_task_id", "error_kind", "language", "resources", "placement_group_id", "runtime_env", "args_ready_unix_ns", "node_id", "infeasible", "use", "label_selector", "fallback_strategy")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -344,6 +344,13 @@ class TaskInfo(_message.Message):
         key: str
         value: int
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class LabelSelectorEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     FUNCTION_FIELD_NUMBER: _ClassVar[int]
@@ -371,6 +378,8 @@ class TaskInfo(_message.Message):
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     INFEASIBLE_FIELD_NUMBER: _ClassVar[int]
     USE_FIELD_NUMBER: _ClassVar[int]
+    LABEL_SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    FALLBACK_STRATEGY_FIELD_NUMBER: _ClassVar[int]
     task_id: bytes
     job_id: bytes
     function: str
@@ -398,7 +407,9 @@ class TaskInfo(_message.Message):
     node_id: bytes
     infeasible: bool
     use: WorkUse
-    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ..., infeasible: bool = ..., use: _Optional[_Union[WorkUse, _Mapping]] = ...) -> None: ...
+    label_selector: _containers.ScalarMap[str, str]
+    fallback_strategy: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, task_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., function: _Optional[str] = ..., kind: _Optional[_Union[_task_pb2.TemplateKind, str]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., missing_args: _Optional[int] = ..., call_site: _Optional[str] = ..., error: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., begun_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., parent_task_id: _Optional[bytes] = ..., error_kind: _Optional[_Union[_value_pb2.ErrorKind, str]] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., args_ready_unix_ns: _Optional[int] = ..., node_id: _Optional[bytes] = ..., infeasible: bool = ..., use: _Optional[_Union[WorkUse, _Mapping]] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkUse(_message.Message):
     __slots__ = ("peak_memory_bytes", "cpu_ns", "shared")
@@ -503,7 +514,7 @@ class SummarizeTasksResponse(_message.Message):
     def __init__(self, rows: _Optional[_Iterable[_Union[TaskSummary, _Mapping]]] = ..., total: _Optional[int] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., by_executor: bool = ...) -> None: ...
 
 class ActorInfo(_message.Message):
-    __slots__ = ("record", "waiting_calls", "running_calls", "call_site", "labels", "resources", "placement_group_id", "runtime_env", "use", "repr_name")
+    __slots__ = ("record", "waiting_calls", "running_calls", "call_site", "labels", "resources", "placement_group_id", "runtime_env", "use", "repr_name", "label_selector", "fallback_strategy")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -518,6 +529,13 @@ class ActorInfo(_message.Message):
         key: str
         value: int
         def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class LabelSelectorEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     RECORD_FIELD_NUMBER: _ClassVar[int]
     WAITING_CALLS_FIELD_NUMBER: _ClassVar[int]
     RUNNING_CALLS_FIELD_NUMBER: _ClassVar[int]
@@ -528,6 +546,8 @@ class ActorInfo(_message.Message):
     RUNTIME_ENV_FIELD_NUMBER: _ClassVar[int]
     USE_FIELD_NUMBER: _ClassVar[int]
     REPR_NAME_FIELD_NUMBER: _ClassVar[int]
+    LABEL_SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    FALLBACK_STRATEGY_FIELD_NUMBER: _ClassVar[int]
     record: _controlplane_pb2.ActorRecord
     waiting_calls: int
     running_calls: int
@@ -538,7 +558,9 @@ class ActorInfo(_message.Message):
     runtime_env: str
     use: WorkUse
     repr_name: str
-    def __init__(self, record: _Optional[_Union[_controlplane_pb2.ActorRecord, _Mapping]] = ..., waiting_calls: _Optional[int] = ..., running_calls: _Optional[int] = ..., call_site: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., use: _Optional[_Union[WorkUse, _Mapping]] = ..., repr_name: _Optional[str] = ...) -> None: ...
+    label_selector: _containers.ScalarMap[str, str]
+    fallback_strategy: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, record: _Optional[_Union[_controlplane_pb2.ActorRecord, _Mapping]] = ..., waiting_calls: _Optional[int] = ..., running_calls: _Optional[int] = ..., call_site: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., use: _Optional[_Union[WorkUse, _Mapping]] = ..., repr_name: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListActorsRequest(_message.Message):
     __slots__ = ("limit", "status", "job_id", "actor_id", "page_token", "scope", "actor_ids", "newest_first")

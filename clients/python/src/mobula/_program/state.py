@@ -137,6 +137,10 @@ class Listing:
                 )
             if operator not in ("=", "!="):
                 raise ValueError(f"a filter's operator must be '=' or '!=', not {operator!r}")
+            if name in getattr(kind, "_UNFILLED", ()):
+                warnings.warn(
+                    f"Mobula has no values for the column {name!r}, so its filter is not reliable", stacklevel=3
+                )
             rows = [row for row in rows if _equal(row[name], value) == (operator == "=")]
         return rows[: self.limit]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field, fields
-from typing import Any
+from typing import Any, cast
 
 __all__ = [
     "ActorState",
@@ -23,6 +23,9 @@ __all__ = [
 @dataclass
 class _Row:
     """A row, whose columns are available both as attributes and as items. An unknown value is None."""
+
+    _UNFILLED = cast("tuple[str, ...]", ())
+    """The columns of Ray for which Mobula has no values."""
 
     def __getitem__(self, column: str) -> Any:
         try:
@@ -65,6 +68,8 @@ class ActorState(_Row):
     They do not count when rows are compared.
     """
 
+    _UNFILLED = ("num_restarts_due_to_lineage_reconstruction",)
+
     actor_id: str
     class_name: str
     state: str
@@ -102,6 +107,8 @@ class TaskState(_Row):
     ``peak_memory_bytes`` and ``cpu_time_ms`` come from the node's samples, so they may be None for a short task.
     They do not count when rows are compared.
     """
+
+    _UNFILLED = ("profiling_data", "task_log_info", "is_debugger_paused")
 
     task_id: str
     attempt_number: int
@@ -143,6 +150,8 @@ class ObjectState(_Row):
     ``object_size`` is in bytes, or -1 if it is not known yet. ``task_status`` is PENDING, FINISHED or FAILED.
     """
 
+    _UNFILLED = ("attempt_number",)
+
     object_id: str
     object_size: int
     task_status: str
@@ -181,6 +190,8 @@ class WorkerState(_Row):
     ``exit_type`` is INTENDED_SYSTEM_EXIT, INTENDED_USER_EXIT, USER_ERROR, SYSTEM_ERROR or NODE_OUT_OF_MEMORY.
     """
 
+    _UNFILLED = ("worker_launched_time_ms", "debugger_port", "num_paused_threads")
+
     worker_id: str
     is_alive: bool
     worker_type: str
@@ -217,6 +228,8 @@ class JobState(_Row):
     ``runtime_env`` is None unless the job's own driver asks.
     """
 
+    _UNFILLED = ("error_type", "metadata", "driver_agent_http_address", "driver_exit_code")
+
     job_id: str
     status: str
     entrypoint: str
@@ -240,6 +253,8 @@ class JobState(_Row):
 @dataclass
 class PlacementGroupState(_Row):
     """A placement group. ``state`` is PENDING, CREATED or REMOVED."""
+
+    _UNFILLED = ("topology_strategy", "topology_assignments")
 
     placement_group_id: str
     name: str

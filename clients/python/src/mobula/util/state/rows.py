@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable
 from typing import Any
 
 from mobula._calls.options import UNITS
@@ -62,6 +64,11 @@ def quantities(units: Any) -> dict[str, float]:
     return {name: float(amount) if name == "memory" else amount / UNITS for name, amount in units.items()}
 
 
+def _fallbacks(expressions: Iterable[str]) -> list[Any]:
+    """Turns expressions such as ``disk=ssd,zone=in(a,b)`` back into the value of the option ``fallback_strategy``."""
+    return [{"label_selector": dict(re.findall(r"([^=,]+)=(!?in\([^)]*\)|[^,]*)", text))} for text in expressions]
+
+
 def actor_row(a: state_pb2.ActorInfo) -> ActorState:
     """Returns the row of an actor."""
     r = a.record
@@ -99,6 +106,8 @@ def actor_row(a: state_pb2.ActorInfo) -> ActorState:
         required_resources=quantities(a.resources),
         placement_group_id=a.placement_group_id.hex() or None,
         serialized_runtime_env=a.runtime_env or "{}",
+        label_selector=dict(a.label_selector),
+        fallback_strategy=_fallbacks(a.fallback_strategy),
         peak_memory_bytes=a.use.peak_memory_bytes if a.HasField("use") else None,
         cpu_time_ms=a.use.cpu_ns // MS if a.HasField("use") else None,
     )
@@ -138,6 +147,8 @@ def task_row(t: state_pb2.TaskInfo, here: str | None = None) -> TaskState:
         required_resources=quantities(t.resources),
         placement_group_id=t.placement_group_id.hex() or None,
         runtime_env_info={"serialized_runtime_env": t.runtime_env or "{}"},
+        label_selector=dict(t.label_selector),
+        fallback_strategy=_fallbacks(t.fallback_strategy),
         events=[{"state": name, "created_ms": at / MS} for name, at in events if at],
         peak_memory_bytes=t.use.peak_memory_bytes if t.HasField("use") else None,
         cpu_time_ms=t.use.cpu_ns // MS if t.HasField("use") else None,

@@ -1219,6 +1219,20 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
    * @generated from field: mobula.v1.WorkUse use = 32;
    */
   use?: WorkUse | undefined;
+
+  /**
+   * The conditions on its node's labels, as in Options.
+   *
+   * @generated from field: map<string, string> label_selector = 33;
+   */
+  labelSelector: { [key: string]: string };
+
+  /**
+   * The alternatives to label_selector, as in Options.
+   *
+   * @generated from field: repeated string fallback_strategy = 34;
+   */
+  fallbackStrategy: string[];
 };
 
 /**
@@ -1416,6 +1430,20 @@ export declare type TaskInfoJson = {
    * @generated from field: mobula.v1.WorkUse use = 32;
    */
   use?: WorkUseJson;
+
+  /**
+   * The conditions on its node's labels, as in Options.
+   *
+   * @generated from field: map<string, string> label_selector = 33;
+   */
+  labelSelector?: { [key: string]: string };
+
+  /**
+   * The alternatives to label_selector, as in Options.
+   *
+   * @generated from field: repeated string fallback_strategy = 34;
+   */
+  fallbackStrategy?: string[];
 };
 
 /**
@@ -2161,6 +2189,20 @@ export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
    * @generated from field: string repr_name = 15;
    */
   reprName: string;
+
+  /**
+   * The conditions on its node's labels, as in Options.
+   *
+   * @generated from field: map<string, string> label_selector = 16;
+   */
+  labelSelector: { [key: string]: string };
+
+  /**
+   * The alternatives to label_selector, as in Options.
+   *
+   * @generated from field: repeated string fallback_strategy = 17;
+   */
+  fallbackStrategy: string[];
 };
 
 /**
@@ -2238,6 +2280,20 @@ export declare type ActorInfoJson = {
    * @generated from field: string repr_name = 15;
    */
   reprName?: string;
+
+  /**
+   * The conditions on its node's labels, as in Options.
+   *
+   * @generated from field: map<string, string> label_selector = 16;
+   */
+  labelSelector?: { [key: string]: string };
+
+  /**
+   * The alternatives to label_selector, as in Options.
+   *
+   * @generated from field: repeated string fallback_strategy = 17;
+   */
+  fallbackStrategy?: string[];
 };
 
 /**
