@@ -10,10 +10,21 @@ import * as mobula from "../src/index.js";
 import { GO_PROGRAM, installPackage, TESTS } from "./cluster.js";
 
 const page = readFileSync(join(TESTS, "..", "..", "..", "docs", "typescript", "examples.md"), "utf8");
-const examples = page.split("\n## ").flatMap((section) => {
-  const [, code, output] = /```js\n([\s\S]*?)```\n```text\n([\s\S]*?)```/.exec(section) ?? [];
-  return code ? [{ title: section.slice(0, section.indexOf("\n")), code, output }] : [];
-});
+
+interface Example {
+  readonly title: string;
+  /** The code of each block, and what the block must print. */
+  readonly blocks: { code: string; output: string }[];
+}
+
+/** A block that begins with an import starts a program, and any other block continues the program above it. */
+const examples: Example[] = [];
+for (const section of page.split(/\n#+ /)) {
+  for (const [, code = "", output = ""] of section.matchAll(/```js\n([\s\S]*?)```\n(?:```text\n([\s\S]*?)```)?/g)) {
+    if (code.startsWith("import ")) examples.push({ title: section.slice(0, section.indexOf("\n")), blocks: [] });
+    examples.at(-1)?.blocks.push({ code, output });
+  }
+}
 const directory = mkdtempSync(join(tmpdir(), "mobula-examples-"));
 let cluster: mobula.TestCluster;
 
@@ -39,20 +50,25 @@ test("every exported function has an example, and every example is run", () => {
     ...functions("mobula.kv", mobula.kv),
     ...functions("mobula.metrics", mobula.metrics),
   ];
-  const missing = calls.filter((call) => !examples.some(({ code }) => code.includes(call)));
+  const blocks = examples.flatMap((example) => example.blocks);
+  const missing = calls.filter((call) => !blocks.some(({ code }) => code.includes(call)));
   assert.deepEqual(missing, []);
-  assert.equal(examples.length, page.split("```js\n").length - 1);
+  assert.equal(blocks.length, page.split("```js\n").length - 1);
+  assert.equal(blocks.filter(({ output }) => output).length, page.split("```text\n").length - 1);
 });
 
-for (const { title, code, output } of examples) {
+for (const { title, blocks } of examples) {
   test(`example: ${title}`, async () => {
-    writeFileSync(join(directory, "main.js"), code);
+    writeFileSync(join(directory, "main.js"), blocks.map(({ code }) => code).join('process.stdout.write("\\0");\n'));
     const env = { ...process.env, MOBULA_ADDRESS: cluster.address, FORCE_COLOR: "0" };
     const { stdout } = await promisify(execFile)(process.execPath, ["main.js"], {
       cwd: directory,
       env,
       timeout: 120_000,
     });
-    assert.equal(stdout, output);
+    assert.deepEqual(
+      stdout.split("\0"),
+      blocks.map(({ output }) => output),
+    );
   });
 }
