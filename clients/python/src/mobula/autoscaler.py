@@ -31,15 +31,26 @@ def request_resources(
     and without an autoscaler none are added.
 
     Args:
-        num_cpus: the number of CPUs that the cluster must have.
+        num_cpus: the number of CPUs that the cluster must have. By default, no CPUs are requested.
         bundles: further resources, such as ``[{"GPU": 1, "CPU": 4}] * 2``. Each bundle must fit on one node. Memory is
-            in bytes.
-        bundle_label_selectors: for each bundle, the conditions on the labels of its node.
+            in bytes. By default, there are no bundles.
+        bundle_label_selectors: for each bundle, the conditions on the labels of its node. By default, a bundle may be
+            on any node.
 
     Raises:
         TypeError: an argument has the wrong type.
         ValueError: an amount is out of range, the selectors do not match the bundles, or there are more than 1,000
             different bundles.
+
+    Examples:
+        Ask for 64 CPUs, and for two GPUs in the zone "b":
+
+        >>> from mobula.autoscaler import request_resources
+        >>> request_resources(num_cpus=64, bundles=[{"GPU": 1}] * 2, bundle_label_selectors=[{"zone": "b"}] * 2)
+
+        Withdraw the request, so that idle nodes are removed:
+
+        >>> request_resources()
     """
     # The stored form is the message ResourceRequest of proto/mobula/cluster/v1/autoscaler.proto.
     value = json.dumps({"version": 1, "bundles": _rows(num_cpus, bundles, bundle_label_selectors)}).encode()

@@ -1,10 +1,14 @@
+"""Runs the program of docs/deploy/vllm.md with the tiny model, and without CUDA graphs."""
+
+import re
 from pathlib import Path
 
-from vllm import LLM, SamplingParams
+PAGE = Path(__file__).resolve().parents[5] / "docs" / "deploy" / "vllm.md"
+SHOWN_MODEL = '"/models/my-model"'
 
 if __name__ == "__main__":
-    llm = LLM(
-        str(Path("model").absolute()), tensor_parallel_size=4, distributed_executor_backend="ray", enforce_eager=True
-    )
-    [answer] = llm.generate("Hello", SamplingParams(temperature=0, max_tokens=8))
+    [program] = re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    assert SHOWN_MODEL in program
+    exec(program.replace(SHOWN_MODEL, f"{str(Path('model').absolute())!r}, enforce_eager=True"))
+    answer = globals()["answer"]
     assert answer.outputs[0].text == Path("expected.txt").read_text(), answer
