@@ -104,7 +104,7 @@ def test_a_conda_project(hosts, index, tmp_path):
     assert first == second
 
 
-@pytest.mark.skipif(not (BIN / "pixi").exists(), reason="micromamba is not on PATH")
+@pytest.mark.skipif(not (BIN / "pixi").exists(), reason="pixi is missing: make hosts-test installs it with micromamba")
 def test_a_pixi_project(hosts, index, tmp_path):
     shutil.copy(BIN / "pixi", hosts.shared)
     (tmp_path / "pixi.toml").write_text(f"""

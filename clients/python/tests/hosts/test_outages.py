@@ -138,7 +138,11 @@ def keep_busy():
 busy, idle, records, over = questions("busy"), questions("idle"), [], threading.Event()
 sender = threading.Thread(target=keep_busy)
 sender.start()
+deadline = time.monotonic() + 120
 while sum(record.get("host") == "member" for record in records) < 20:
+    if time.monotonic() > deadline:
+        over.set()
+        sys.exit("the member's replica has not answered")
     time.sleep(0.05)
 print("ready", flush=True)
 sys.stdin.read()

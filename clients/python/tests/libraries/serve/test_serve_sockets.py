@@ -186,7 +186,9 @@ def test_calls_go_on_while_their_caller_blocks_its_event_loop(tmp_path):
         with ThreadPoolExecutor(2) as threads:
             assert list(threads.map(lambda r: r.result(), [worker.remote(n) for n in range(8)])) == list(range(8))
         queued = [worker.remote(n) for n in range(8, 16)]
+        deadline = time.monotonic() + 60
         while not (tmp_path / "15").exists():
+            assert time.monotonic() < deadline, "the queued calls have not run"
             time.sleep(0.01)
         return [response.result() for response in queued]
 
