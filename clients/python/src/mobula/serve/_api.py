@@ -181,7 +181,14 @@ def deploy(specs: list[AppSpec], config: dict[str, Any] | None = None) -> None:
 @ray_keywords(refused={"external_scaler_enabled": False})
 @dataclasses.dataclass(frozen=True)
 class RunTarget:
-    """An application for `run_many`, with the arguments of `run`."""
+    """An application for `run_many`, with the arguments of `run`.
+
+    Attributes:
+        target: the application, as ``Deployment.bind`` returns it.
+        name: the application's name. The default is "default".
+        route_prefix: its HTTP path, or None for no HTTP. The default is "/".
+        logging_config: the configuration for deployments that have none. The default is the one given to `start`.
+    """
 
     target: Application
     name: str = "default"
@@ -209,23 +216,41 @@ def run(
     port: int | None = None,
     _local_testing_mode: bool = False,
 ) -> DeploymentHandle:
-    """Runs an application, or updates the one of that name.
+    """Runs an application, or updates the running application of that name.
 
-    It returns a handle of its ingress when all replicas are ready.
+    It starts Serve if necessary, and returns when all replicas are ready.
 
     Args:
-        target: the result of ``Deployment.bind``.
-        blocking: whether to keep waiting until Ctrl-C.
-        name: the application's name.
+        target: the application, as ``Deployment.bind`` returns it.
+        blocking: whether to keep waiting until Ctrl-C, or until Serve is shut down. The default is False.
+        name: the application's name. The default is "default".
         route_prefix: its HTTP path, or None for no HTTP. The default is the deployment's option of that name, or "/".
-        logging_config: the default for deployments that have no logging configuration.
-        host: the proxy's address, if this call starts it.
-        port: the proxy's port, if this call starts it.
-        _local_testing_mode: run one instance of each deployment in this process, without a cluster and without HTTP.
+        logging_config: the configuration for deployments that have none. The default is the one given to `start`.
+        host: the proxy's address, if this call starts the proxy. The default is 127.0.0.1.
+        port: the proxy's port, if this call starts the proxy. The default is 8000.
+        _local_testing_mode: whether to run one instance of each deployment in this process, without a cluster and
+            without HTTP. The default is False.
+
+    Returns:
+        A handle of the application's ingress, which is its outermost deployment.
 
     Raises:
         DeployError: a constructor raised, the route is taken, or the cluster has no room. The previous version of the
             application keeps serving.
+
+    Examples:
+        >>> import requests
+        >>> from mobula import serve
+        >>> @serve.deployment
+        ... def hello():
+        ...     return "Hello"
+        >>> url = serve.start(http_options={"port": 0}).root_url
+        >>> handle = serve.run(hello.bind(), name="greeter", route_prefix="/hello")
+        >>> requests.get(f"{url}/hello").text
+        'Hello'
+        >>> handle.remote().result()
+        'Hello'
+        >>> serve.shutdown()
     """
     default = target.deployment._options.get("route_prefix", "/") if isinstance(target, Application) else "/"
     checked = RunTarget(
@@ -246,7 +271,16 @@ def run(
 def run_many(
     targets: Sequence[RunTarget], blocking: bool = False, *, _local_testing_mode: bool = False
 ) -> list[DeploymentHandle]:
-    """Like `run`, for several applications, which start concurrently."""
+    """Like `run`, for several applications, which start concurrently.
+
+    Args:
+        targets: the applications, with their names and routes.
+        blocking: whether to keep waiting until Ctrl-C, or until Serve is shut down. The default is False.
+        _local_testing_mode: the same as for `run`. The default is False.
+
+    Returns:
+        A handle of each application's ingress, in the order of ``targets``.
+    """
     if _local_testing_mode or _is_local_mode_forced():
         return [_local.run(t.target, t.name) for t in targets]
     open_serve()
@@ -278,19 +312,61 @@ def wait_for_shutdown() -> None:
 
 
 def status() -> ServeStatus:
-    """Returns the state of all applications. The result is empty if Serve is not running."""
+    """Returns the state of all applications and proxies. The result is empty if Serve is not running.
+
+    Examples:
+        >>> from mobula import serve
+        >>> @serve.deployment
+        ... def hello():
+        ...     return "Hello"
+        >>> client = serve.start(proxy_location="Disabled")
+        >>> handle = serve.run(hello.bind(), name="greeter")
+        >>> application = serve.status().applications["greeter"]
+        >>> print(application.status)
+        RUNNING
+        >>> application.deployments["hello"].replica_states
+        {'RUNNING': 1}
+        >>> serve.shutdown()
+    """
     return call_if_running("status") or ServeStatus()
 
 
 def delete(name: str, _blocking: bool = True) -> None:
-    """Deletes an application after its requests have been answered. Does nothing if there is no such application."""
+    """Deletes an application after its requests have been answered. Does nothing if there is no such application.
+
+    Args:
+        name: the name that was given to `run`.
+        _blocking: whether to wait until the application is gone. The default is True.
+
+    Examples:
+        >>> from mobula import serve
+        >>> @serve.deployment
+        ... def hello():
+        ...     return "Hello"
+        >>> client = serve.start(proxy_location="Disabled")
+        >>> handle = serve.run(hello.bind(), name="greeter")
+        >>> serve.delete("greeter")
+        >>> serve.status().applications
+        {}
+        >>> serve.shutdown()
+    """
     call_if_running("delete", name, _blocking)
     if _blocking:
         _router.forget(name)
 
 
 def shutdown() -> None:
-    """Deletes all applications and closes the port. Does nothing when Serve does not run."""
+    """Deletes all applications of the cluster, and closes the port. Does nothing if Serve is not running.
+
+    Afterwards, `start` can start Serve with other options.
+
+    Examples:
+        >>> from mobula import serve
+        >>> client = serve.start(http_options={"port": 0})
+        >>> serve.shutdown()
+        >>> serve.status().proxies
+        {}
+    """
     call_if_running("shutdown")
     if mobula.is_initialized():
         _actors.kill(_actors.CONTROLLER)
@@ -305,14 +381,39 @@ async def shutdown_async() -> None:
 
 
 def get_app_handle(name: str) -> DeploymentHandle:
-    """Returns a handle of an application's ingress. Raises RayServeException when there is no such application."""
+    """Returns a handle of an application's ingress. Any program, task or actor of the cluster may call it.
+
+    Args:
+        name: the name that was given to `run`.
+
+    Raises:
+        RayServeException: there is no such application.
+
+    Examples:
+        >>> from mobula import serve
+        >>> @serve.deployment
+        ... def hello():
+        ...     return "Hello"
+        >>> client = serve.start(proxy_location="Disabled")
+        >>> handle = serve.run(hello.bind(), name="greeter")
+        >>> serve.get_app_handle("greeter").remote().result()
+        'Hello'
+        >>> serve.shutdown()
+    """
     return DeploymentHandle(call("application", name).deployments[-1].name, name)
 
 
 def get_deployment_handle(deployment_name: str, app_name: str | None = None) -> DeploymentHandle:
-    """Returns a handle of a deployment.
+    """Returns a handle of any deployment of an application.
 
-    In a replica, ``app_name`` defaults to the replica's application. Raises KeyError for an unknown deployment.
+    Args:
+        deployment_name: the deployment's name, which by default is that of its class or function.
+        app_name: the application's name. In a replica, the default is the replica's application. Elsewhere it is
+            required.
+
+    Raises:
+        KeyError: the application has no such deployment.
+        RayServeException: there is no such application, or ``app_name`` is missing outside a replica.
     """
     if app_name is None:
         if ReplicaContext.current is None:

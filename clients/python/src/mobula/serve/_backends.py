@@ -42,19 +42,32 @@ def start(
 ) -> Client:
     """Starts Serve with the given options, unless it is already running.
 
-    Without this call, `run` starts Serve with the defaults.
+    Without this call, `run` starts Serve with the defaults. If Serve is running with other HTTP options, it keeps them,
+    and the call warns.
 
     Args:
-        proxy_location: "Disabled" for no HTTP, "HeadOnly" for one proxy on a server, "EveryNode" for a proxy on each
-            node. By default there is one proxy, on this program's node.
-        http_options: address and limits of the proxy.
-        logging_config: the default for deployments that have no logging configuration.
-        detached: whether Serve outlives this program. That needs a node that outlives the program too.
-        http_host: Ray 1.0's name for the option ``host``.
-        http_port: Ray 1.0's name for the option ``port``.
+        proxy_location: "Disabled" for no HTTP, "HeadOnly" for one proxy on a server, or "EveryNode" for a proxy on each
+            node. By default, there is one proxy, on this program's node.
+        http_options: the proxy's address and limits, as `HTTPOptions` or a dict of its fields. By default, the proxy
+            listens at 127.0.0.1:8000.
+        logging_config: the configuration for deployments that have none. By default, they log text at the level INFO.
+        detached: whether Serve outlives this program. That needs a node that outlives the program too. The default is
+            True.
+        http_host: Ray 1.0's name for the option ``host``. By default, ``http_options`` applies.
+        http_port: Ray 1.0's name for the option ``port``. By default, ``http_options`` applies.
+
+    Returns:
+        A client, whose ``root_url`` is the proxy's address.
 
     Raises:
-        RayServeException: the port is taken.
+        RayServeException: the port is taken, or the options ask for HTTPS and Serve is running without it.
+
+    Examples:
+        >>> from mobula import serve
+        >>> client = serve.start(http_options={"port": 0, "request_timeout_s": 30})
+        >>> client.root_url
+        'http://127.0.0.1:...'
+        >>> serve.shutdown()
     """
     given: dict[str, Any] = {"location": proxy_location, "host": http_host, "port": http_port}
     given = {name: value for name, value in given.items() if value is not None}
@@ -80,7 +93,16 @@ def accept_batch(function: F) -> F:
 
 @dataclasses.dataclass(kw_only=True)
 class BackendConfig:
-    """The options of a backend. ``max_concurrent_queries`` is by default 8, or room for two batches."""
+    """The options of a backend.
+
+    Attributes:
+        num_replicas: the number of replicas. The default is 1.
+        max_batch_size: the most requests in one call of an `accept_batch` function. By default, there are no batches.
+        batch_wait_timeout: how many seconds a batch waits for further requests. The default is 0.
+        max_concurrent_queries: how many requests each replica takes at a time. The default is 8, or two full batches
+            if that is more.
+        user_config: a value for the method ``reconfigure``. By default, that method is not called.
+    """
 
     num_replicas: int = 1
     max_batch_size: int | None = None

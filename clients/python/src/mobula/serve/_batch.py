@@ -233,14 +233,43 @@ def batch(
     max_concurrent_batches: int = 1,
     batch_size_fn: Callable[[list[Any]], float] | None = None,
 ) -> Callable[..., Any]:
-    """Turns a function that takes lists and returns a list into one that is called with single values.
+    """Gathers concurrent calls with single values into one call with lists.
 
-    It must be an ``async`` function or method.
+    The decorated function gets a list for each parameter, and returns a list with one result for each call. A batch
+    runs when it is full, or when its first call has waited for ``batch_wait_timeout_s``.
 
-    A batch runs when it is full, or when its first call has waited for ``batch_wait_timeout_s``. Its size is the number
-    of its calls, or the result of ``batch_size_fn`` for their first arguments. A function that yields lists becomes one
-    that yields single values. ``StopIteration`` in such a list ends the stream of that caller. The decorated function
-    has the methods ``set_max_batch_size`` and ``set_batch_wait_timeout_s``.
+    If the function yields lists, each caller gets a stream of single values. ``StopIteration`` in such a list ends the
+    stream of that caller.
+
+    The decorated function has the methods ``set_max_batch_size`` and ``set_batch_wait_timeout_s``, which change those
+    options while it serves.
+
+    Args:
+        function: an ``async`` function or method. Without it, the result is a decorator.
+        max_batch_size: the size of a full batch. The default is 10.
+        batch_wait_timeout_s: how long the first call of a batch waits for further calls. The default is 0.01 seconds.
+        max_concurrent_batches: how many batches may run at a time. The default is 1.
+        batch_size_fn: a function that gets the first arguments of some calls, and returns the size of their batch,
+            such as its number of tokens. By default, the size is the number of calls.
+
+    Raises:
+        TypeError: the function is not ``async``.
+
+    Examples:
+        Three concurrent calls fill one batch, and start a second one:
+
+        >>> import asyncio
+        >>> from mobula import serve
+        >>> @serve.batch(max_batch_size=2)
+        ... async def length(words):
+        ...     print("batch:", words)
+        ...     return [len(word) for word in words]
+        >>> async def main():
+        ...     return await asyncio.gather(length("so"), length("it"), length("goes"))
+        >>> asyncio.run(main())
+        batch: ['so', 'it']
+        batch: ['goes']
+        [2, 2, 4]
     """
     options = _Options(max_batch_size, batch_wait_timeout_s, max_concurrent_batches, batch_size_fn)
 

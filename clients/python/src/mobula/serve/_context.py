@@ -93,8 +93,20 @@ def get_replica_context() -> ReplicaContext:
 
 
 def get_multiplexed_model_id() -> str:
-    """Returns the model id of the request, or an empty string if it has none.
+    """Returns the model id of the current request, or an empty string if it has none.
 
-    The id comes from the header ``serve_multiplexed_model_id`` or from the handle's option.
+    The id comes from the header ``serve_multiplexed_model_id``, or from the handle's option ``multiplexed_model_id``.
+    Pass it to a function that is decorated with `multiplexed`.
+
+    Examples:
+        >>> from mobula import serve
+        >>> @serve.deployment
+        ... def which():
+        ...     return serve.get_multiplexed_model_id()
+        >>> handle = serve.run(which.bind(), _local_testing_mode=True)
+        >>> handle.options(multiplexed_model_id="small").remote().result()
+        'small'
+        >>> handle.remote().result()
+        ''
     """
     return request.get().model_id

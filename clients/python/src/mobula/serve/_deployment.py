@@ -46,7 +46,44 @@ _RAY_OPTIONS = ray_keywords(
 
 
 class Options(TypedDict, total=False):
-    """The options of a deployment. None stands for the default."""
+    """The options of a deployment, for `deployment` and `Deployment.options`. None stands for the default.
+
+    Attributes:
+        name: the deployment's name within its application. The default is the name of the class or function.
+        version: a label for the code. If the version and the resources stay the same, the program's next `run` keeps
+            the replicas and reconfigures them. By default, each `run` replaces the replicas.
+        num_replicas: the number of replicas, or "auto" for autoscaling from 1 to 100 replicas. The default is 1.
+        autoscaling_config: an `AutoscalingConfig` or a dict of its fields. It cannot be combined with a number in
+            ``num_replicas``. By default, there is no autoscaling.
+        ray_actor_options: the options of each replica's actor: ``num_cpus``, ``num_gpus``, ``memory``,
+            ``memory_limit``, ``resources``, ``accelerator_type``, ``label_selector``, ``fallback_strategy`` and
+            ``runtime_env``. By default, a replica reserves one CPU.
+        placement_group_bundles: the bundles of a placement group for each replica, which runs in the first bundle. By
+            default, there is no placement group.
+        placement_group_strategy: the strategy of that placement group. The default is "PACK".
+        placement_group_bundle_label_selector: a label selector for each bundle, or a list with one selector for all
+            bundles. By default, a bundle may be on any node.
+        max_replicas_per_node: how many replicas may share a node. It cannot be combined with a placement group. By
+            default, there is no limit.
+        user_config: a value for the method ``reconfigure``, which is called when a replica starts, and when the value
+            changes. By default, that method is not called.
+        max_ongoing_requests: how many requests each replica takes at a time. The default is 5, or two full batches of
+            a `batch` method if that is more.
+        max_concurrent_queries: the name of ``max_ongoing_requests`` in older versions of Ray.
+        max_queued_requests: how many requests may wait in each proxy, and in each calling process. Further requests
+            get the status 503 or BackPressureError. The default, -1, means 10,000 in a proxy and no limit at handles.
+        graceful_shutdown_wait_loop_s: how often a stopping replica checks whether its requests have finished. The
+            default is 0.05 seconds.
+        graceful_shutdown_timeout_s: how long a stopping replica may take to finish its requests. The default is 20
+            seconds.
+        health_check_period_s: how often the method ``check_health`` is called. After three failures in a row, the
+            replica is replaced. The default is 10 seconds.
+        health_check_timeout_s: how long a health check may take. The default is 30 seconds.
+        max_constructor_retry_count: how many starts in a row may fail before `run` fails. The default is 3.
+        logging_config: a `LoggingConfig` or a dict of its fields. The default is the one given to `run` or `start`.
+        route_prefix: the HTTP path, if the deployment is an application's ingress and `run` gets no path. The default
+            is "/".
+    """
 
     name: str | None
     version: str | None
@@ -140,7 +177,21 @@ class Deployment:
 
     @_RAY_OPTIONS
     def options(self, func_or_class: Callable[..., object] | None = None, **options: Unpack[Options]) -> Deployment:
-        """Returns a copy with other options, or with another class or function under the same name."""
+        """Returns a copy with other options, or with another class or function under the same name.
+
+        Args:
+            func_or_class: what the copy serves. By default, it serves the same class or function.
+            **options: the keys of `Options` to change. The other options keep their values.
+
+        Examples:
+            >>> from mobula import serve
+            >>> @serve.deployment(max_ongoing_requests=20)
+            ... def hello():
+            ...     return "Hello"
+            >>> larger = hello.options(num_replicas=4)
+            >>> larger.num_replicas, larger.max_ongoing_requests
+            (4, 20)
+        """
         kept = self._options.copy()
         if options.get("autoscaling_config") is not None and kept.get("num_replicas") != "auto":
             kept.pop("num_replicas", None)
@@ -151,9 +202,30 @@ class Deployment:
         return Deployment(func_or_class or self.func_or_class, {**kept, **options})
 
     def bind(self, /, *args: object, **kwargs: object) -> Application:
-        """Returns an application with these arguments for the constructor.
+        """Returns an application for `run`. The constructor runs later, once in each replica.
 
-        Applications among them arrive as handles.
+        Args:
+            *args: the constructor's arguments. An application among them arrives as a `DeploymentHandle`.
+            **kwargs: the constructor's keyword arguments, with the same rule.
+
+        Raises:
+            ValueError: the deployment is a function, and there are arguments.
+
+        Examples:
+            >>> from mobula import serve
+            >>> @serve.deployment
+            ... def tokenize(text):
+            ...     return text.split()
+            >>> @serve.deployment
+            ... class Counter:
+            ...     def __init__(self, tokenizer):
+            ...         self.tokenizer = tokenizer
+            ...
+            ...     async def __call__(self, text):
+            ...         return len(await self.tokenizer.remote(text))
+            >>> app = Counter.bind(tokenize.bind())
+            >>> serve.run(app, _local_testing_mode=True).remote("so it goes").result()
+            3
         """
         if (args or kwargs) and not inspect.isclass(self.func_or_class):
             raise ValueError(f"{self.name} is a function: it has no constructor to take arguments")
@@ -198,9 +270,38 @@ def deployment(**options: Unpack[Options]) -> Callable[[Callable[..., object]], 
 
 @_RAY_OPTIONS
 def deployment(func_or_class: Callable[..., object] | None = None, /, **options: Unpack[Options]) -> object:
-    """Turns a class or function into a deployment.
+    """Turns a class or function into a deployment, which Serve can run as replicas.
 
-    Raises TypeError or ValueError for an invalid or unsupported option.
+    Write ``@serve.deployment`` for the defaults, or ``@serve.deployment(...)`` with options. An HTTP request calls the
+    function, or the method ``__call__`` of the class, with a Starlette ``Request``. A handle can call any method.
+
+    Args:
+        func_or_class: the class or function. Without it, the result is a decorator.
+        **options: the keys of `Options`, which explains each. The most common ones are ``num_replicas`` (1 by
+            default), ``ray_actor_options`` (one CPU), ``max_ongoing_requests`` (5), ``autoscaling_config`` (none) and
+            ``user_config`` (none).
+
+    Returns:
+        A `Deployment`. Its method ``bind`` returns an application for `run`.
+
+    Raises:
+        TypeError: an option is unknown, or has the wrong type.
+        ValueError: an option has an invalid or unsupported value.
+
+    Examples:
+        >>> from mobula import serve
+        >>> @serve.deployment(num_replicas=2, ray_actor_options={"num_cpus": 0.25})
+        ... class Greeter:
+        ...     def __init__(self, greeting):
+        ...         self.greeting = greeting
+        ...
+        ...     def __call__(self, name):
+        ...         return f"{self.greeting}, {name}"
+        >>> client = serve.start(proxy_location="Disabled")
+        >>> handle = serve.run(Greeter.bind("Hello"))
+        >>> handle.remote("Ann").result()
+        'Hello, Ann'
+        >>> serve.shutdown()
     """
     if func_or_class is None:
         return lambda target: Deployment(target, options)

@@ -28,9 +28,36 @@ _new_lock = _renewal.new_lock  # The stored pickles of earlier versions have thi
 
 
 def ingress(app: Callable[..., object]) -> Callable[[T], T]:
-    """Lets an ASGI application answer the HTTP requests of a class. Methods of the class may be its routes.
+    """Lets an ASGI application, such as FastAPI's, answer the HTTP requests of a class.
 
-    ``app`` may also be a function without parameters that builds the application in each replica.
+    Put it below ``@serve.deployment``. Methods of the class may be the application's routes.
+
+    Args:
+        app: the application, which is pickled with the class. It may also be a function without parameters that builds
+            the application in each replica.
+
+    Returns:
+        A decorator for the class.
+
+    Raises:
+        TypeError: ``app`` is not callable, or the decorated object is not a class.
+
+    Examples:
+        >>> import requests
+        >>> from fastapi import FastAPI
+        >>> from mobula import serve
+        >>> api = FastAPI()
+        >>> @serve.deployment
+        ... @serve.ingress(api)
+        ... class Squares:
+        ...     @api.get("/square/{number}")
+        ...     def square(self, number: int):
+        ...         return {"square": number * number}
+        >>> url = serve.start(http_options={"port": 0}).root_url
+        >>> handle = serve.run(Squares.bind())
+        >>> requests.get(f"{url}/square/7").json()
+        {'square': 49}
+        >>> serve.shutdown()
     """
     if not callable(app):
         raise TypeError(f"serve.ingress takes an ASGI application, not {app!r}")

@@ -126,13 +126,43 @@ def multiplexed(*, max_num_models_per_replica: int = 3) -> Callable[[F], F]: ...
 def multiplexed(func: F | None = None, max_num_models_per_replica: int = 3) -> F | Callable[[F], F]:
     """Caches the models that an ``async`` function or method loads by id.
 
-    At the limit, the least recently used model is evicted. -1 means no limit.
+    At the limit, the least recently used model is evicted. Requests for the same model go to the same replica while
+    that replica has capacity.
 
     Models that are loading, or that a request still uses, count towards the limit. A request for another model may
-    therefore have to wait. Requests for the same model go to the same replica while that replica has capacity.
+    therefore have to wait.
 
     A running request uses only the model that it asked for last. An eviction waits for its model to finish loading, and
     then for up to a minute while requests still use it.
+
+    Args:
+        func: an ``async`` function or method that takes a model's id, and returns the model. Without it, the result is
+            a decorator.
+        max_num_models_per_replica: how many models each replica keeps, or -1 for no limit. The default is 3.
+
+    Raises:
+        TypeError: the function is not ``async``.
+        ValueError: the limit is neither a whole number above 0 nor -1.
+
+    Examples:
+        >>> from mobula import serve
+        >>> @serve.deployment
+        ... class Models:
+        ...     @serve.multiplexed(max_num_models_per_replica=2)
+        ...     async def load(self, model_id):
+        ...         print("loading", model_id)
+        ...         return {"upper": str.upper, "title": str.title}[model_id]
+        ...
+        ...     async def __call__(self, text):
+        ...         model = await self.load(serve.get_multiplexed_model_id())
+        ...         return model(text)
+        >>> handle = serve.run(Models.bind(), _local_testing_mode=True)
+        >>> upper = handle.options(multiplexed_model_id="upper")
+        >>> upper.remote("first").result()
+        loading upper
+        'FIRST'
+        >>> upper.remote("second").result()
+        'SECOND'
     """
     if not isinstance(max_num_models_per_replica, int) or (
         max_num_models_per_replica < 1 and max_num_models_per_replica != -1

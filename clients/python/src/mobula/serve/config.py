@@ -146,19 +146,42 @@ class AutoscalingConfig(Model):
     """How the number of replicas follows the number of running and waiting requests.
 
     Attributes:
-        min_replicas: with 0, the first request starts a replica.
-        initial_replicas: by default ``min_replicas``.
-        target_ongoing_requests: the desired number of requests per replica. ``target_num_ongoing_requests_per_replica``
-            is its former name.
-        look_back_period_s: the time over which the load is averaged.
-        upscale_delay_s: how long the load must stay high before replicas are added. ``downscale_delay_s`` is the same
-            for removing replicas.
-        upscaling_factor: multiplies the size of a step up, and ``downscaling_factor`` that of a step down. The
-            smoothing factors are their former names.
+        min_replicas: the least number of replicas. With 0, the first request starts a replica. The default is 1.
+        max_replicas: the greatest number of replicas. The default is 1, so you must raise it.
+        initial_replicas: the number of replicas at the start. The default is ``min_replicas``.
+        target_ongoing_requests: the desired number of running and waiting requests for each replica. The default is 2.
+        target_num_ongoing_requests_per_replica: the name of ``target_ongoing_requests`` in older versions of Ray. It
+            takes precedence if it is set.
+        look_back_period_s: the time over which the load is averaged. The default is 30 seconds.
+        upscale_delay_s: how long the load must stay high before replicas are added. The default is 30 seconds.
+        downscale_delay_s: how long the load must stay low before replicas are removed. The default is 600 seconds.
+        downscale_to_zero_delay_s: the same for removing the last replica. The default is ``downscale_delay_s``.
+        upscaling_factor: multiplies the number of replicas that one step adds. The default is
+            ``upscale_smoothing_factor``.
+        downscaling_factor: multiplies the number of replicas that one step removes. The default is
+            ``downscale_smoothing_factor``.
+        smoothing_factor: the factor of the steps for which no other factor is set. The default is 1.
+        upscale_smoothing_factor: the name of ``upscaling_factor`` in older versions of Ray. The default is
+            ``smoothing_factor``.
+        downscale_smoothing_factor: the name of ``downscaling_factor`` in older versions of Ray. The default is
+            ``smoothing_factor``.
         metrics_interval_s: the longest time between two reports of a handle's load. Handles report four times a second
-            regardless.
-        aggregation_function: how the load within ``look_back_period_s`` is combined: "mean", "max" or "min".
-        policy: a custom policy, which chooses the number of replicas in place of ``target_ongoing_requests``.
+            regardless. A custom policy samples the replicas' metrics at this interval. The default is 10 seconds.
+        aggregation_function: how the load within ``look_back_period_s`` is combined: "mean", "max" or "min". The
+            default is "mean".
+        policy: an `AutoscalingPolicy` or a dict of its fields, which chooses the number of replicas in place of
+            ``target_ongoing_requests``. By default, there is no custom policy.
+
+    Examples:
+        This deployment has no replica while it is idle, and at most eight:
+
+        >>> from mobula import serve
+        >>> scaling = serve.AutoscalingConfig(min_replicas=0, max_replicas=8, target_ongoing_requests=4)
+        >>> @serve.deployment(autoscaling_config=scaling)
+        ... def hello():
+        ...     return "Hello"
+        >>> hello.autoscaling_config.max_replicas
+        8
     """
 
     min_replicas: int = 1
@@ -221,10 +244,12 @@ class LoggingConfig(Model):
     """What the loggers "mobula.serve" and "ray.serve" of a replica write to its standard error.
 
     Attributes:
-        encoding: "TEXT" or "JSON".
-        enable_access_log: whether there is a line for each HTTP request.
-        logs_dir: a directory in which each replica also writes its log to a file.
-        additional_log_standard_attrs: additional attributes of ``logging.LogRecord`` to include in each line.
+        log_level: a level of Python's ``logging``, as a name or a number. The default is "INFO".
+        encoding: "TEXT" or "JSON". The default is "TEXT".
+        enable_access_log: whether there is a line for each HTTP request. The default is False.
+        logs_dir: a directory in which each replica also writes its log to a file. By default, there is no such file.
+        additional_log_standard_attrs: additional attributes of ``logging.LogRecord`` to include in each line. By
+            default, there are none.
     """
 
     log_level: int | str = "INFO"
@@ -253,7 +278,7 @@ class LoggingConfig(Model):
 
 @dataclass(frozen=True, kw_only=True)
 class DeploymentConfig:
-    """The options of `deployment`, checked and with their defaults. docs/libraries/serve.md describes each."""
+    """The options of `deployment`, checked and with their defaults. docs/reference/serve.md describes each."""
 
     version: str | None = None
     num_replicas: int = 1
@@ -322,19 +347,38 @@ class ProxyLocation(enum.StrEnum):
 @ray_keywords(hints="num_cpus root_url", refused={"middlewares": [], "ssl_ca_certs": "", "ssl_keyfile_password": ""})
 @dataclass(kw_only=True, unsafe_hash=True)
 class HTTPOptions(Model):
-    """The options of the proxy.
+    """The options of the proxy, for the argument ``http_options`` of `start`.
 
     Attributes:
-        host: the address to listen on; None for no HTTP.
-        port: the port. With 0, a free port is chosen, and ``Client.root_url`` reports it.
-        location: the same as ``proxy_location`` of `start`.
-        root_path: the path prefix that a reverse proxy in front of Serve removes.
-        request_timeout_s: how long a request may wait and run; beyond it the status is 408. A negative number
-            means no limit, like None.
+        host: the address to listen on, or None for no HTTP. The default is ``RAY_SERVE_DEFAULT_HTTP_HOST``, or else
+            127.0.0.1. The proxy asks for no credentials.
+        port: the port. With 0, a free port is chosen, and ``Client.root_url`` reports it. The default is 8000.
+        location: the same as ``proxy_location`` of `start`. By default, there is one proxy.
+        root_path: the path prefix that a reverse proxy in front of Serve removes. By default, there is none.
+        request_timeout_s: how long a request may wait and run before it gets the status 408. The default, None, means
+            no limit, and so does a negative number.
+        keep_alive_timeout_s: how long an idle connection stays open. The default is
+            ``RAY_SERVE_HTTP_KEEP_ALIVE_TIMEOUT_S``, or else 90 seconds.
         client_timeout_s: how long a client may take to send its headers, and to send or take each 64 KiB of a body.
-        keep_alive_timeout_s: how long an idle connection stays open; by default 90 seconds.
-        max_body_bytes: the longest body or WebSocket message; beyond it the status is 413.
-        ssl_certfile: with ``ssl_keyfile``, PEM files for HTTPS.
+            The default is 30 seconds.
+        max_body_bytes: the longest body or WebSocket message. A longer body gets the status 413. The default is
+            100 MiB.
+        ssl_certfile: the PEM file with the certificate chain for HTTPS. By default, the proxy serves plain HTTP.
+        ssl_keyfile: the PEM file with the private key. Set it together with ``ssl_certfile``.
+
+    Examples:
+        >>> import requests
+        >>> from mobula import serve
+        >>> @serve.deployment
+        ... async def size(request):
+        ...     return len(await request.body())
+        >>> url = serve.start(http_options=serve.HTTPOptions(port=0, max_body_bytes=10)).root_url
+        >>> handle = serve.run(size.bind())
+        >>> requests.post(url, data="short").json()
+        5
+        >>> requests.post(url, data="much too long").status_code
+        413
+        >>> serve.shutdown()
     """
 
     host: str | None = os.environ.get("RAY_SERVE_DEFAULT_HTTP_HOST") or "127.0.0.1"

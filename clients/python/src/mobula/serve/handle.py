@@ -89,7 +89,16 @@ class DeploymentResponse(_Response):
     """
 
     def result(self, *, timeout_s: float | None = None) -> Any:
-        """Returns the result, or raises the method's exception. After a TimeoutError, the call keeps running."""
+        """Waits for the result and returns it, or raises the method's exception.
+
+        In an ``async`` method, await the response instead.
+
+        Args:
+            timeout_s: how many seconds to wait. By default, there is no limit.
+
+        Raises:
+            TimeoutError: the time has passed. The call keeps running.
+        """
         try:
             self._wait(timeout_s)
         except TimeoutError:
@@ -229,10 +238,23 @@ class _Handle:
         multiplexed_model_id: str | None = None,
         session_id: str | None = None,
     ) -> Self:
-        """Returns a handle with other options.
+        """Returns a handle with other options. An option that is left out keeps its value.
 
-        It can call another method, read what a method yields, or ask a multiplexed deployment for a model. Calls with
-        the same ``session_id`` go to the same replica while it has room.
+        Args:
+            method_name: the method to call. A new handle calls ``__call__``.
+            stream: whether the method yields, so that a call returns a `DeploymentResponseGenerator`. It is False in a
+                new handle.
+            multiplexed_model_id: the id that `get_multiplexed_model_id` returns in the replica. A new handle has none.
+            session_id: calls with the same id go to the same replica while it has room. A new handle has none.
+
+        Examples:
+            >>> from mobula import serve
+            >>> @serve.deployment
+            ... def words(text):
+            ...     yield from text.split()
+            >>> handle = serve.run(words.bind(), _local_testing_mode=True)
+            >>> list(handle.options(stream=True).remote("so it goes"))
+            ['so', 'it', 'goes']
         """
         if not isinstance(multiplexed_model_id, str | None):
             raise TypeError(f"multiplexed_model_id must be text, not {multiplexed_model_id!r}")
@@ -260,13 +282,42 @@ class _Handle:
 class DeploymentHandle(_Handle):
     """A handle of a deployment, which can be sent to any process.
 
-    ``handle.remote(…)`` calls the deployment's ``__call__``, and ``handle.method.remote(…)`` calls another method.
+    ``handle.remote(…)`` calls the deployment's ``__call__``, and ``handle.method.remote(…)`` calls another method. Each
+    call goes to one of the replicas.
+
+    You do not construct a handle. `run`, `get_app_handle` and `get_deployment_handle` return one, and a constructor
+    gets one for each application among its arguments.
+
+    Examples:
+        >>> from mobula import serve
+        >>> @serve.deployment
+        ... class Calculator:
+        ...     def __call__(self, number):
+        ...         return 2 * number
+        ...
+        ...     def add(self, a, b):
+        ...         return a + b
+        >>> client = serve.start(proxy_location="Disabled")
+        >>> handle = serve.run(Calculator.bind())
+        >>> handle.remote(4).result()
+        8
+
+        If an argument is the response of another call, the method gets its value:
+
+        >>> handle.add.remote(handle.remote(4), b=1).result()
+        9
+        >>> serve.shutdown()
     """
 
     def remote(self, /, *args: object, **kwargs: object) -> Any:
-        """Submits a call, and immediately returns a `DeploymentResponse`.
+        """Submits a call, and returns immediately.
 
-        With the option ``stream``, it returns a `DeploymentResponseGenerator`.
+        Args:
+            *args: the method's arguments. If one is a `DeploymentResponse`, the call waits for it, and gets its value.
+            **kwargs: the method's keyword arguments, with the same rule.
+
+        Returns:
+            A `DeploymentResponse`, or a `DeploymentResponseGenerator` if the handle has the option ``stream``.
         """
         call = self._new_call(args, kwargs)
         _submit_after_arguments(call)
