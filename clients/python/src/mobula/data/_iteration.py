@@ -32,12 +32,13 @@ class BatchOptions(TypedDict, total=False):
     """How rows become batches.
 
     Attributes:
-        batch_size: rows of a batch, 256 by default; None makes a batch of each block.
-        drop_last: leave out a last batch that has fewer.
-        local_shuffle_buffer_size: draw each batch at random from at least so many rows.
-        local_shuffle_seed: the seed for that.
-        prefetch_batches: how many batches a thread converts ahead. The default is 1 with a collate_fn, else 0. Blocks
-            are always made ahead.
+        batch_size: the number of rows in a batch, by default 256. With None, each block is one batch.
+        drop_last: True leaves out the last batch if it has fewer rows. The default is False.
+        local_shuffle_buffer_size: each batch is drawn at random from a buffer of at least this number of rows. By
+            default, the rows keep their order.
+        local_shuffle_seed: the seed of that shuffle. By default, each pass differs.
+        prefetch_batches: how many batches a thread converts ahead of the loop. The default is 1 with a ``collate_fn``,
+            and otherwise 0. Blocks are always computed ahead.
     """
 
     batch_size: int | None
@@ -83,6 +84,10 @@ class Iteration:
         """Makes one pass, which ends when the generator is closed."""
         raise NotImplementedError
 
+    def _has_arrow_frames(self) -> bool:
+        """Reports whether the dataset's settings ask for DataFrames with Arrow's types."""
+        raise NotImplementedError
+
     def _pass(self) -> tuple[Generator[Part, None, None], Ledger]:
         """Begins a pass, and returns it with the ledger for the rows that the program receives."""
         return self._parts(), Ledger()
@@ -98,13 +103,33 @@ class Iteration:
         ledger.finish()
 
     def iter_rows(self) -> Iterable[Row]:
-        """Returns the rows, as dicts."""
+        """Returns an iterable of the rows, as dicts. Each loop over it runs the plan again.
+
+        Examples:
+            >>> from mobula import data
+            >>> for row in data.range(2).iter_rows():
+            ...     print(row)
+            {'id': 0}
+            {'id': 1}
+        """
         return _Epochs(self._rows)
 
     def iter_batches(
         self, *, batch_format: BatchFormat = "default", **options: Unpack[BatchOptions]
     ) -> Iterable[Batch]:
-        """Returns the rows in batches: dicts of NumPy arrays, or the given ``batch_format``."""
+        """Returns an iterable of batches. Each loop over it runs the plan again.
+
+        Args:
+            batch_format: a dict of arrays ("numpy", the default), a DataFrame ("pandas") or a table ("pyarrow").
+            **options: the size of the batches, which is 256 rows by default, and their shuffling. See `BatchOptions`.
+
+        Examples:
+            >>> from mobula import data
+            >>> for batch in data.range(5).iter_batches(batch_size=3):
+            ...     print(batch)
+            {'id': array([0, 1, 2])}
+            {'id': array([3, 4])}
+        """
         formats.check_format(batch_format)
         return self._batches(batch_format, _unchanged, **options)
 
@@ -117,10 +142,25 @@ class Iteration:
         pin_memory: bool = False,
         **options: Unpack[BatchOptions],
     ) -> Iterable[Batch]:
-        """Returns the rows as dicts of tensors, or as the result of ``collate_fn`` for each batch.
+        """Returns an iterable of batches as dicts of PyTorch tensors. Each loop over it runs the plan again.
 
-        The tensors are moved to ``device``. In a trainer, "auto" means the worker's device. Elsewhere, "auto" does not
-        move them.
+        Args:
+            dtypes: the type of all tensors, or a dict with the types of some columns. By default, a tensor has the type
+                of its column.
+            device: where the tensors are moved. In a trainer, the default "auto" means the worker's device. Elsewhere,
+                "auto" does not move them.
+            collate_fn: a function that takes a dict of arrays, and returns what the loop gets instead. It cannot be
+                combined with ``dtypes``.
+            pin_memory: True copies the tensors to pinned memory before they are moved. The default is False.
+            **options: the size of the batches, which is 256 rows by default, and their shuffling. See `BatchOptions`.
+
+        Examples:
+            >>> import torch
+            >>> from mobula import data
+            >>> for batch in data.range(5).iter_torch_batches(batch_size=3, dtypes=torch.float32):
+            ...     print(batch)
+            {'id': tensor([0., 1., 2.])}
+            {'id': tensor([3., 4.])}
         """
         if collate_fn is not None:
             if dtypes is not None:
@@ -154,7 +194,7 @@ class Iteration:
                 blocks: Iterable[Block] = map(Part.load, with_schema_so_far(parts))
                 if local_shuffle_buffer_size:
                     blocks = _shuffled(blocks, local_shuffle_buffer_size, local_shuffle_seed)
-                cuts = _cuts(ledger.noting(blocks), batch_format, batch_size, drop_last)
+                cuts = _cuts(ledger.noting(blocks), batch_format, batch_size, drop_last, self._has_arrow_frames())
                 calls = (partial(converted, *cut) for cut in cuts)
                 for rows, batch in _ahead(calls, prefetch_batches) if prefetch_batches else (call() for call in calls):
                     ledger.received += rows
@@ -169,13 +209,13 @@ def _unchanged(batch: Batch) -> Batch:
 
 
 def _cuts(
-    blocks: Iterable[Block], batch_format: BatchFormat, size: int | None, drop_last: bool
+    blocks: Iterable[Block], batch_format: BatchFormat, size: int | None, drop_last: bool, arrow_types: bool
 ) -> Iterator[tuple[Callable[[int, int], Batch], int, int]]:
     """Yields for each batch a function that makes it, and the arguments of that function."""
     for block in filter(len, blocks) if size is None else _whole_batches(blocks, size):
         rows = len(block)
         if size is None or rows >= size or not drop_last:
-            cut = formats.batch_cutter(block, batch_format)
+            cut = formats.batch_cutter(block, batch_format, arrow_types)
             for start in range(0, rows, size or rows):
                 yield cut, start, min(rows, start + (size or rows))
 

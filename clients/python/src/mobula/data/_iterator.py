@@ -44,7 +44,16 @@ _NOT_ENABLED = (
 class DataIterator(Iteration):
     """An iterator over a dataset, which can be sent to a task or an actor.
 
-    Each pass is an epoch, and runs the dataset's plan again.
+    `Dataset.iterator` and `Dataset.streaming_split` create iterators. Each pass is an epoch, and runs the dataset's
+    plan again.
+
+    Examples:
+        >>> from mobula import data
+        >>> iterator = data.range(3).iterator()
+        >>> for epoch in range(2):
+        ...     print([row["id"] for row in iterator.iter_rows()])
+        [0, 1, 2]
+        [0, 1, 2]
     """
 
     def __init__(self, dataset: Dataset) -> None:
@@ -52,6 +61,9 @@ class DataIterator(Iteration):
         self._config = copy.copy(dataset.context.dataset_checkpoint_config)
         self._ledger = Ledger(self._config, -1)  # of the latest pass
         self._epochs = self._own_epochs()
+
+    def _has_arrow_frames(self) -> bool:
+        return self._dataset._has_arrow_frames()
 
     def _own_epochs(self) -> Epochs | None:
         return None if self._config is None else Epochs(self._dataset, self._config, 1)
@@ -73,7 +85,19 @@ class DataIterator(Iteration):
         All iterators of a `Dataset.streaming_split`, such as the shards of a trainer, must call it in the same epoch.
         They wait for each other, and get the same dict.
 
-        Raises ValueError unless the dataset has a `DatasetCheckpointConfig`.
+        Raises:
+            ValueError: if the dataset has no `DatasetCheckpointConfig`.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.checkpoint import DatasetCheckpointConfig
+            >>> rows = data.range(4)
+            >>> rows.context.dataset_checkpoint_config = DatasetCheckpointConfig("id")
+            >>> iterator = rows.iterator()
+            >>> [iterator.state_dict()["epoch_idx"] for batch in iterator.iter_batches(batch_size=2)]
+            [0, 0]
+            >>> iterator.state_dict()["epoch_idx"]
+            1
         """
         if self._config is None:
             raise ValueError(_NOT_ENABLED)
@@ -84,7 +108,26 @@ class DataIterator(Iteration):
     def load_state_dict(self, state_dict: Mapping[str, object]) -> None:
         """Makes the first pass give the rest of the epoch in which `state_dict` was called.
 
-        Raises ValueError if a pass has begun. The number of iterators may differ from that of the earlier run.
+        The number of iterators may differ from that of the earlier run.
+
+        Args:
+            state_dict: a result of `state_dict`.
+
+        Raises:
+            ValueError: if a pass has begun, or if the dataset has no `DatasetCheckpointConfig`.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.checkpoint import DatasetCheckpointConfig
+            >>> rows = data.range(4)
+            >>> rows.context.dataset_checkpoint_config = DatasetCheckpointConfig("id")
+            >>> iterator = rows.iterator()
+            >>> next(iter(iterator.iter_batches(batch_size=3)))
+            {'id': array([0, 1, 2])}
+            >>> restarted = rows.iterator()
+            >>> restarted.load_state_dict(iterator.state_dict())
+            >>> list(restarted.iter_rows())
+            [{'id': 3}]
         """
         if self._config is None:
             raise ValueError(_NOT_ENABLED)
@@ -104,7 +147,13 @@ class DataIterator(Iteration):
         self._epochs.load(state)
 
     def materialize(self) -> MaterializedDataset:
-        """Makes one pass, and keeps its rows."""
+        """Makes one pass, and returns its rows as a dataset in the object store.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(3).iterator().materialize().count()
+            3
+        """
         parts, ledger = self._pass()
         kept = self._dataset._keep(Stored(list(parts)))
         ledger.finish()
@@ -113,15 +162,37 @@ class DataIterator(Iteration):
         return kept
 
     def schema(self) -> Schema | None:
-        """Returns the dataset's schema."""
+        """Returns the dataset's columns and their types, or None if they are unknown.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(3).iterator().schema().names
+            ['id']
+        """
         return self._dataset.schema()
 
     def stats(self) -> str:
-        """Returns the statistics of the latest epoch."""
+        """Returns the statistics of the latest epoch, in the form of `Dataset.stats`.
+
+        Examples:
+            >>> from mobula import data
+            >>> iterator = data.range(3).iterator()
+            >>> rows = list(iterator.iter_rows())
+            >>> print(iterator.stats())
+            Ran for ... s with a budget of ... MiB:
+            operator   tasks  blocks   rows   output     CPU    holds  held at most
+            ReadRange  ...
+        """
         return self._dataset.stats()
 
     def get_context(self) -> DataContext:
-        """Returns the dataset's settings."""
+        """Returns the dataset's settings.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(3).iterator().get_context().enable_optimizer
+            True
+        """
         return self._dataset.context
 
     def __repr__(self) -> str:

@@ -77,6 +77,9 @@ class Results(Iteration):
             raise
         run.close()
 
+    def _has_arrow_frames(self) -> bool:
+        return self.context.enable_arrow_backed_pandas_conversion
+
     def _optimized(self, plan: Node) -> Node:
         # A row that fails is reported with all its columns, even if a later filter would drop it.
         if self.context.max_errored_rows:
@@ -104,44 +107,115 @@ class Results(Iteration):
             return tables.concat([tables.detached(part.load()) for part in parts])
 
     def take(self, limit: int = 20) -> list[Row]:
-        """Returns the first rows."""
+        """Returns the first rows, as dicts.
+
+        Args:
+            limit: the greatest number of rows, by default 20.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(100).take(2)
+            [{'id': 0}, {'id': 1}]
+        """
         check_count("limit", limit, 0)
         return _rows_of(self._all_parts(limit))
 
     def take_all(self, limit: int | None = None) -> list[Row]:
-        """Returns all rows. Raises ValueError if there are more than ``limit``."""
+        """Returns all rows, as dicts. They must fit in this process's memory.
+
+        Args:
+            limit: the greatest number of rows that you expect. By default there is no limit.
+
+        Raises:
+            ValueError: if there are more rows than ``limit``.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(3).take_all()
+            [{'id': 0}, {'id': 1}, {'id': 2}]
+        """
         parts = self._all_parts(None if limit is None else limit + 1)
         _check_limit(count_rows(parts), limit)
         return _rows_of(parts)
 
     def take_batch(self, batch_size: int = 20, *, batch_format: BatchFormat = "default") -> Batch:
-        """Returns the first rows as one batch. Raises ValueError if there are none."""
+        """Returns the first rows as one batch, for example to try a function for `map_batches`.
+
+        Args:
+            batch_size: the greatest number of rows, by default 20.
+            batch_format: "numpy", which is the default, "pandas" or "pyarrow".
+
+        Raises:
+            ValueError: if there are no rows.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(100).take_batch(3)
+            {'id': array([0, 1, 2])}
+        """
         check_count("batch_size", batch_size)
         formats.check_format(batch_format)
         block = self._collect(Limit(self._plan, batch_size))
         if not len(block):
             raise ValueError("the dataset is empty")
-        return formats.to_batch(block, batch_format)
+        return formats.to_batch(block, batch_format, arrow_types=self._has_arrow_frames())
 
     def show(self, limit: int = 20) -> None:
-        """Prints the first rows."""
+        """Prints the first rows.
+
+        Args:
+            limit: the greatest number of rows, by default 20.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(100).show(2)
+            {'id': 0}
+            {'id': 1}
+        """
         for row in self.take(limit):
             print(row)
 
     def to_pandas(self, limit: int | None = None) -> pd.DataFrame:
-        """Returns all rows as a DataFrame. Raises ValueError if there are more than ``limit``."""
+        """Returns all rows as a DataFrame. They must fit in this process's memory.
+
+        Args:
+            limit: the greatest number of rows that you expect. By default there is no limit.
+
+        Raises:
+            ValueError: if there are more rows than ``limit``.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items([{"item": "tea", "price": 3.5}]).to_pandas()
+              item  price
+            0  tea    3.5
+        """
         block = self._collect(self._plan if limit is None else Limit(self._plan, limit + 1))
         _check_limit(len(block), limit)
-        return formats.to_frame(block)
+        return formats.to_frame(block, arrow_types=self._has_arrow_frames())
 
     def to_arrow_refs(self) -> list[mobula.ObjectRef[Batch]]:
-        """Returns the ref of an Arrow table for each block."""
+        """Runs the plan, and returns the ref of an Arrow table for each block.
+
+        Examples:
+            >>> import mobula
+            >>> from mobula import data
+            >>> refs = data.range(4).repartition(2).to_arrow_refs()
+            >>> [table.to_pydict() for table in mobula.get(refs)]
+            [{'id': [0, 1]}, {'id': [2, 3]}]
+        """
         return [_table_ref(part) for part in self._all_parts()]
 
     get_internal_block_refs = to_arrow_refs
 
     def iter_internal_ref_bundles(self) -> Iterator[RefBundle]:
-        """Runs the plan, and yields the ref of each block with its rows and bytes. It fetches no block."""
+        """Runs the plan, and yields the ref of each block with its rows and bytes. It fetches no block.
+
+        Examples:
+            >>> from mobula import data
+            >>> [bundle.num_rows() for bundle in data.range(4).repartition(2).iter_internal_ref_bundles()]
+            [2, 2]
+        """
         with closing(self._parts()) as parts:
             for part in parts:
                 metadata = BlockMetadata(num_rows=part.rows, size_bytes=part.nbytes, schema=part.schema)
@@ -149,15 +223,40 @@ class Results(Iteration):
                 yield RefBundle(((_table_ref(part.counted(), num_cpus=0), metadata),), part.schema)
 
     def to_pandas_refs(self) -> list[mobula.ObjectRef[Batch]]:
-        """Returns the ref of a DataFrame for each block."""
-        return [_converted.remote(part, "pandas", None) for part in self._all_parts()]
+        """Runs the plan, and returns the ref of a DataFrame for each block.
+
+        Examples:
+            >>> import mobula
+            >>> from mobula import data
+            >>> refs = data.range(4).repartition(2).to_pandas_refs()
+            >>> [frame["id"].tolist() for frame in mobula.get(refs)]
+            [[0, 1], [2, 3]]
+        """
+        return [_converted.remote(part, "pandas", None, self._has_arrow_frames()) for part in self._all_parts()]
 
     def to_numpy_refs(self, *, column: str | None = None) -> list[mobula.ObjectRef[Batch]]:
-        """Returns for each block the ref of a dict of arrays, or of the array of one column."""
+        """Runs the plan, and returns the ref of a dict of arrays for each block.
+
+        Args:
+            column: with a name, each ref has only the array of that column instead of a dict.
+
+        Examples:
+            >>> import mobula
+            >>> from mobula import data
+            >>> mobula.get(data.range(4).repartition(2).to_numpy_refs(column="id"))
+            [array([0, 1]), array([2, 3])]
+        """
         return [_converted.remote(part, "numpy", column) for part in self._all_parts()]
 
     def count(self) -> int:
-        """Returns the number of rows. It runs the plan unless the count is known without that."""
+        """Returns the number of rows. It runs the plan unless the count is known without that.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.expressions import col
+            >>> data.range(10).filter(col("id") > 6).count()
+            3
+        """
         rows = self._plan.rows()
         if rows is not None and (isinstance(self._plan, Stored) or not self.context.max_errored_rows):
             return rows
@@ -166,11 +265,30 @@ class Results(Iteration):
         return builtins.sum(row["rows"] for row in formats.to_rows(counts))
 
     def size_bytes(self) -> int:
-        """Runs the plan, and returns the size of its blocks."""
+        """Runs the plan, and returns the size of its blocks in memory.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(1000).size_bytes()
+            8000
+        """
         return builtins.sum(part.nbytes for part in self._run(self._plan))
 
     def schema(self, fetch_if_missing: bool = True) -> Schema | None:
-        """Returns the columns and their types, or None if they are unknown. It may run the plan up to the first row."""
+        """Returns the columns and their types, or None if they are unknown.
+
+        Args:
+            fetch_if_missing: by default, the plan runs up to its first row if the schema is not known otherwise. False
+                never runs it.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items([{"item": "tea", "price": 3.5}]).schema()
+            Column  Type
+            ------  ----
+            item    string
+            price   double
+        """
         if self._schema is None:
             schema = self._plan.schema()
             if schema is None and fetch_if_missing:
@@ -179,12 +297,30 @@ class Results(Iteration):
         return self._schema
 
     def columns(self, fetch_if_missing: bool = True) -> list[str] | None:
-        """Returns the names in `schema`."""
+        """Returns the names of the columns, or None if they are unknown.
+
+        Args:
+            fetch_if_missing: by default, the plan runs up to its first row if the names are not known otherwise. False
+                never runs it.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items([{"item": "tea", "price": 3.5}]).columns()
+            ['item', 'price']
+        """
         schema = self.schema(fetch_if_missing)
         return None if schema is None else schema.names
 
     def input_files(self) -> list[str]:
-        """Returns the files that the plan reads."""
+        """Returns the paths of the files that the plan reads.
+
+        Examples:
+            >>> from pathlib import Path
+            >>> from mobula import data
+            >>> _ = Path("notes.txt").write_text("hello")
+            >>> [Path(path).name for path in data.read_text("notes.txt").input_files()]
+            ['notes.txt']
+        """
         return list(
             dict.fromkeys(path for node in self._plan.walk() if isinstance(node, Read) for path in node.source.paths())
         )
@@ -195,18 +331,50 @@ class Results(Iteration):
         return self._name
 
     def set_name(self, name: str | None) -> None:
-        """Gives the dataset a label, which datasets that are derived from it inherit."""
+        """Gives the dataset a label, which datasets that are derived from it inherit.
+
+        Args:
+            name: the label, or None to remove it.
+
+        Examples:
+            >>> from mobula import data
+            >>> numbers = data.range(10)
+            >>> numbers.set_name("numbers")
+            >>> numbers.limit(5).name
+            'numbers'
+        """
         self._name = name
 
     def stats(self) -> str:
         """Returns a table of each operator's work and memory in the latest run, even an unfinished one.
 
         It is empty before the first run.
+
+        Examples:
+            >>> from mobula import data
+            >>> print(data.range(1000).materialize().stats())
+            Ran for ... s with a budget of ... MiB:
+            operator   tasks  blocks   rows   output     CPU    holds  held at most
+            ReadRange  ...
         """
         return "" if self._stats is None else str(self._stats)
 
     def explain(self) -> None:
-        """Prints the plan, the optimized plan if it differs, why the optimizer is off if it is, and `stats`."""
+        """Prints the plan, the optimized plan if it differs, why the optimizer is off if it is, and `stats`.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(1000).sort("id").limit(3).explain()
+            Limit(3)
+              Sort
+                ReadRange
+            <BLANKLINE>
+            Optimized:
+            Limit(3)
+              Sort
+                Top(3)
+                  ReadRange
+        """
         before = self._plan.describe()
         after = self._optimized(self._plan).describe()
         plans = before if after == before else f"{before}\n\nOptimized:\n{after}"
@@ -220,21 +388,53 @@ class Results(Iteration):
         print(f"{plans}\n\n{self.stats()}".rstrip())
 
     def aggregate(self, *aggs: Aggregation) -> dict[str, Value] | None:
-        """Returns the results of aggregations over all rows, by their names; None if there are no rows."""
+        """Computes several aggregations over all rows in one run.
+
+        Args:
+            *aggs: aggregations from `mobula.data.aggregate`.
+
+        Returns:
+            The results by their names, or None if there are no rows.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.aggregate import Max, Mean
+            >>> data.range(5).aggregate(Mean("id"), Max("id", alias_name="last"))
+            {'mean(id)': 2.0, 'last': 4}
+        """
         return next(formats.to_rows(self._collect(aggregated(self._plan, (), aggs))), None) if aggs else {}
 
     def summary(
         self, columns: Sequence[str] | None = None, override_dtype_agg_mapping: AggregationsByType | None = None
     ) -> DatasetSummary:
-        """Returns statistics of some columns, or of all.
+        """Returns statistics of each column, such as its count, its extremes and its share of missing values.
 
-        The mapping replaces the aggregations for the columns of a type.
+        Args:
+            columns: the columns to describe. The default is all columns.
+            override_dtype_agg_mapping: a dict from Arrow types to functions. Each function takes the name of a column
+                of that type, and returns the aggregations that replace the usual ones.
+
+        Examples:
+            >>> from mobula import data
+            >>> statistics = data.range(5).summary().to_pandas().set_index("statistic")
+            >>> print(statistics.loc["mean", "id"])
+            2.0
         """
         stored = Results(Stored(self._all_parts()), self.context)  # The types of all rows choose the aggregations.
         return summarize(stored.schema(), stored._chosen(columns), override_dtype_agg_mapping or {}, stored.aggregate)
 
     def unique(self, column: str, ignore_nulls: bool = False) -> list[Value]:
-        """Returns the distinct values of a column. They are sorted, unless they are lists, structs or tensors."""
+        """Returns the distinct values of a column. They are sorted, unless they are lists, structs or tensors.
+
+        Args:
+            column: the name of the column.
+            ignore_nulls: True leaves out null. By default it counts as a value.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items(["b", "a", "b"]).unique("item")
+            ['a', 'b']
+        """
         rows = formats.to_rows(self._collect(distinct_values(self._plan, column)))
         return [row[column] for row in rows if not ignore_nulls or row[column] is not None]
 
@@ -246,26 +446,80 @@ class Results(Iteration):
         return results.popitem()[1] if results and len(results) == 1 else results
 
     def sum(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the sum of a column, or None if it has no values.
+        """Returns the sum of one or more columns.
 
-        For several columns, returns a dict with keys such as ``sum(price)``.
+        Args:
+            on: a column or a list of columns. The default is all columns.
+            ignore_nulls: by default, nulls are left out. With False, a null makes the result null.
+
+        Returns:
+            The sum of one column, or None if it has no values. For several columns, a dict of their sums.
+
+        Examples:
+            >>> from mobula import data
+            >>> sales = data.from_items([{"units": 1, "price": 2.5}, {"units": 3, "price": 4.0}])
+            >>> sales.sum("units")
+            4
+            >>> sales.sum(["units", "price"])
+            {'sum(units)': 4, 'sum(price)': 6.5}
         """
         return self._total(on, lambda name: Sum(name, ignore_nulls))
 
     def min(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the minimum, in the same form as `sum`."""
+        """Returns the minimum of one or more columns, in the same form as `sum`.
+
+        Args:
+            on: a column or a list of columns. The default is all columns.
+            ignore_nulls: by default, nulls are left out. With False, a null makes the result null.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items([1, 2, 3]).min("item")
+            1
+        """
         return self._total(on, lambda name: Min(name, ignore_nulls))
 
     def max(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the maximum, in the same form as `sum`."""
+        """Returns the maximum of one or more columns, in the same form as `sum`.
+
+        Args:
+            on: a column or a list of columns. The default is all columns.
+            ignore_nulls: by default, nulls are left out. With False, a null makes the result null.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items([1, 2, 3]).max("item")
+            3
+        """
         return self._total(on, lambda name: Max(name, ignore_nulls))
 
     def mean(self, on: Columns = None, ignore_nulls: bool = True) -> Value:
-        """Returns the mean, in the same form as `sum`."""
+        """Returns the mean of one or more columns, in the same form as `sum`.
+
+        Args:
+            on: a column or a list of columns. The default is all columns.
+            ignore_nulls: by default, nulls are left out. With False, a null makes the result null.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items([1, 2, 3]).mean("item")
+            2.0
+        """
         return self._total(on, lambda name: Mean(name, ignore_nulls))
 
     def std(self, on: Columns = None, ddof: int = 1, ignore_nulls: bool = True) -> Value:
-        """Returns the standard deviation, in the same form as `sum`."""
+        """Returns the standard deviation of one or more columns, in the same form as `sum`.
+
+        Args:
+            on: a column or a list of columns. The default is all columns.
+            ddof: the divisor is the number of values minus ``ddof``. The default of 1 gives the sample's deviation.
+            ignore_nulls: by default, nulls are left out. With False, a null makes the result null.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items([1, 2, 3]).std("item")
+            1.0
+        """
         return self._total(on, lambda name: Std(name, ddof, ignore_nulls))
 
 
@@ -289,12 +543,12 @@ def _count(blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     yield tables.table({"rows": columns.to_arrow(np.array([sum(map(len, blocks))]))})
 
 
-def _convert(part: Part, batch_format: BatchFormat, column: str | None) -> Batch:
+def _convert(part: Part, batch_format: BatchFormat, column: str | None, arrow_types: bool = False) -> Batch:
     block = part.load()
     if batch_format == "pyarrow":
         return tables.for_storing(block)
     return (
-        formats.to_batch(block, batch_format, writable=False)
+        formats.to_batch(block, batch_format, writable=False, arrow_types=arrow_types)
         if column is None
         else columns.to_numpy(tables.column(block, column))
     )

@@ -138,13 +138,9 @@ FIXED_SETTINGS: Mapping[str, Mapping[str, tuple[object, ...]]] = {
         "actor_init_retry_on_errors": (False,),
         "actor_task_retry_on_errors": (False,),
         "arrow_fixed_shape_tensor_format": (),
-        "custom_execution_callback_classes": (),
         "delta_config": (),
-        "enable_arrow_backed_pandas_conversion": (False,),
-        "enforce_schemas": (False,),
         "iceberg_config": (),
         "lance_config": (),
-        "max_consecutive_actor_init_deaths": (0,),
         "max_map_retries": (0,),
         "retried_map_errors": (False,),
         "s3_try_create_dir": (False,),
@@ -188,6 +184,9 @@ class Settings:
     def __getattr__(self, name: str) -> Any:
         if name in _HINTS[self._OWNER]:
             return vars(self).setdefault(name, copy.deepcopy(_HINTS[self._OWNER][name]))
+        # An earlier version has pickled the settings without this field.
+        if callable(default := getattr(self.__dataclass_fields__.get(name), "default_factory", None)):
+            return vars(self).setdefault(name, default())
         if allowed := FIXED_SETTINGS[self._OWNER].get(name):
             return allowed[0]
         raise unsupported(f"{self._OWNER}.{name}", error=AttributeError)

@@ -8,15 +8,18 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import ClassVar, cast
+from typing import Any, ClassVar, cast
 
 from mobula._library_api.dataset_checkpoints import DatasetCheckpointConfig
 from mobula._library_api.ray_options import refuse_attributes
 from mobula._library_api.storage import TRANSIENT_ERRORS
+from mobula.data import _variables
 from mobula.data._settings import AutoscalingConfig, Settings, ShuffleStrategy, takes_settings
 from mobula.data.checkpoint import CheckpointConfig
 
 __all__ = ["AutoscalingConfig", "ShuffleStrategy", "DataContext", "ExecutionOptions", "ExecutionResources"]
+
+_NONE_MEANS_DEFAULT = ("max_consecutive_actor_init_deaths", "custom_execution_callback_classes")
 
 
 @refuse_attributes(
@@ -116,6 +119,13 @@ class DataContext(Settings):
             as images. Exactly those rows are left out. -1 means no limit.
         errored_rows_path: a folder or a URI, to which those rows are written with their errors, as JSON Lines.
         enable_optimizer: if it is False, a plan runs as the program has built it.
+        enforce_schemas: whether a run compares the schemas of the blocks that each of its functions gives. Different
+            schemas give a warning, and a column without a common type raises ``pyarrow.ArrowTypeError``.
+        enable_arrow_backed_pandas_conversion: whether the columns of batches and results in pandas have the type
+            ``pandas.ArrowDtype``. Tensors, categories and Python objects keep their types.
+        max_consecutive_actor_init_deaths: how many actors of a pool may fail in a row while they start. Each is
+            replaced by a new actor. -1 means no limit.
+        custom_execution_callback_classes: subclasses of Ray's ``ExecutionCallback``. Each run gets an instance of each.
     """
 
     target_max_block_size: int | None = 16 << 20
@@ -132,6 +142,10 @@ class DataContext(Settings):
     max_errored_rows: int = 0
     errored_rows_path: str | os.PathLike[str] | None = None
     enable_optimizer: bool = True
+    enforce_schemas: bool = field(default_factory=_variables.enforces_schemas)
+    enable_arrow_backed_pandas_conversion: bool = field(default_factory=_variables.has_arrow_frames)
+    max_consecutive_actor_init_deaths: int = field(default_factory=_variables.actor_init_deaths)
+    custom_execution_callback_classes: list[type] = field(default_factory=list)
 
     _OWNER = "DataContext"
     _current: ClassVar[DataContext | None] = None
@@ -150,6 +164,14 @@ class DataContext(Settings):
             raise TypeError(f"dataset_checkpoint_config must be a DatasetCheckpointConfig or None, not {value!r}")
         if name == "max_errored_rows" and (type(value) is not int or value < -1):
             raise ValueError(f"max_errored_rows must be a number of rows, or -1 for no limit, not {value!r}")
+        if name in _NONE_MEANS_DEFAULT and value is None:
+            value = cast(Any, self.__dataclass_fields__[name].default_factory)()
+        if name == "max_consecutive_actor_init_deaths" and not isinstance(value, int):
+            raise TypeError(f"{name} must be a number of actors, or -1 for no limit, not {value!r}")
+        if name == "custom_execution_callback_classes" and not (
+            isinstance(value, list | tuple) and all(isinstance(kind, type) for kind in value)
+        ):
+            raise TypeError(f"{name} must be a list of classes, not {value!r}")
         if name == "errored_rows_path" and not isinstance(value, str | os.PathLike | None):
             raise TypeError(f"errored_rows_path must be a folder, a URI or None, not {value!r}")
         if name == "retried_io_errors" and not (

@@ -34,6 +34,7 @@ _library.declare(
         "datatype expressions": "mobula.data.expressions",
         "preprocessor preprocessors preprocessors.chain preprocessors.concatenator": "mobula.data.preprocessors",
         "preprocessors.encoder preprocessors.imputer preprocessors.scaler": "mobula.data.preprocessors",
+        "_internal.execution.execution_callback": "mobula.data._engine.callbacks:ExecutionCallback",
         "_internal.execution.interfaces": "mobula.data.context mobula.data.datasource:TaskContext",
     },
 )

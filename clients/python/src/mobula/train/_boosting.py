@@ -124,8 +124,10 @@ def labelled_tables(config: Metrics) -> Iterator[tuple[str, Any, Any]]:
     """
     import pandas
 
+    from mobula.data._blocks.formats import to_frame
+
     for name in sorted(config["_datasets"], key=lambda name: name != TRAIN_DATASET):
-        table = pandas.concat(
-            get_dataset_shard(name).iter_batches(batch_size=None, batch_format="pandas"), ignore_index=True
-        )
+        # LightGBM refuses columns with Arrow's types, which the dataset's settings may choose for batches of pandas.
+        blocks = get_dataset_shard(name).iter_batches(batch_size=None, batch_format="pyarrow")
+        table = pandas.concat(map(to_frame, blocks), ignore_index=True)
         yield name, table.drop(columns=config["label_column"]), table[config["label_column"]]

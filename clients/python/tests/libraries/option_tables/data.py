@@ -97,6 +97,12 @@ TABLE = Table(
             "max_errored_rows errored_rows_path": Tested("test_exactly_the_rows_that_fail_are_left_out_and_written"),
             "dataset_checkpoint_config": _POSITIONS,
             "enable_optimizer": Tested("test_it_can_be_turned_off_and_explain_shows_both_plans"),
+            "enforce_schemas": Tested("test_enforced_schemas_refuse_blocks_without_a_common_type"),
+            "enable_arrow_backed_pandas_conversion": Tested("test_frames_have_the_types_of_arrow_on_request"),
+            "max_consecutive_actor_init_deaths": Tested(
+                "test_actors_that_fail_while_they_start_are_replaced_up_to_a_limit"
+            ),
+            "custom_execution_callback_classes": Tested("test_execution_callbacks_are_told_the_events_of_each_run"),
             "enable_progress_bars": Tested("test_a_terminal_shows_a_progress_bar"),
             " ".join(_settings.LOGGING_HINTS): Hint("It only chooses what Ray prints and measures."),
             " ".join(_settings.ENGINE_HINTS): Hint(

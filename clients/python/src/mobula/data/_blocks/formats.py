@@ -24,25 +24,30 @@ def check_format(batch_format: object) -> None:
         raise ValueError(f'batch_format must be "numpy", "pandas" or "pyarrow", not {batch_format!r}')
 
 
-def to_batch(block: Block, batch_format: BatchFormat, *, writable: bool = True, marks: bool = False) -> Batch:
-    """Returns a block in a format. With ``marks``, `missing` can tell null from NaN in it."""
+def to_batch(
+    block: Block, batch_format: BatchFormat, *, writable: bool = True, marks: bool = False, arrow_types: bool = False
+) -> Batch:
+    """Returns a block in a format. With ``marks``, `missing` can tell null from NaN in it.
+
+    ``arrow_types`` is for `to_frame`.
+    """
     if batch_format in ("pyarrow", None):
         return block
     if batch_format == "pandas":
-        return to_frame(block, marks=marks)
+        return to_frame(block, marks=marks, arrow_types=arrow_types)
     return {
         name: columns.to_numpy(values, writable=writable, marks=marks)
         for name, values in zip(block.column_names, block.columns, strict=True)
     }
 
 
-def batch_cutter(block: Block, batch_format: BatchFormat) -> Callable[[int, int], Batch]:
+def batch_cutter(block: Block, batch_format: BatchFormat, arrow_types: bool = False) -> Callable[[int, int], Batch]:
     """Returns a function that gives the rows from a start to a stop as `to_batch` would give them.
 
     It is much faster for small batches, because it converts most columns only once.
     """
     if batch_format not in ("default", "numpy"):
-        return lambda start, stop: to_batch(block.slice(start, stop - start), batch_format)
+        return lambda start, stop: to_batch(block.slice(start, stop - start), batch_format, arrow_types=arrow_types)
     # The type of other columns depends on the rows of the batch, such as whether they have a null.
     converted = [
         (name, values, columns.to_numpy(values) if _is_dense(values) else None)
@@ -66,17 +71,26 @@ def _is_dense(column: Column) -> bool:
     return bool(pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_boolean(kind))
 
 
-def to_frame(block: Block, *, marks: bool = False) -> pd.DataFrame:
-    """Returns a block as a DataFrame, in which a tensor is an array in a cell."""
-    cells = {
-        at: values for at, column in enumerate(block.columns) if (values := _for_pandas(column, marks)) is not None
-    }
+def to_frame(block: Block, *, marks: bool = False, arrow_types: bool = False) -> pd.DataFrame:
+    """Returns a block as a DataFrame, in which a tensor is an array in a cell.
+
+    With ``arrow_types``, columns have the type ``ArrowDtype``, except for extension types, categories and mere nulls.
+    """
+    converted = (
+        pd.arrays.ArrowExtensionArray(column) if arrow_types and _is_plain(column.type) else _for_pandas(column, marks)
+        for column in block.columns
+    )
+    cells = {at: values for at, values in enumerate(converted) if values is not None}
     frame = block.select([at for at in range(block.num_columns) if at not in cells]).to_pandas(
         ignore_metadata=True, use_threads=False
     )
     for at, values in cells.items():
         frame.insert(at, block.field(at).name, pd.Series(values, dtype=values.dtype, copy=False))
     return frame
+
+
+def _is_plain(kind: pa.DataType) -> bool:
+    return not (isinstance(kind, pa.BaseExtensionType) or pa.types.is_dictionary(kind) or pa.types.is_null(kind))
 
 
 def _for_pandas(column: Column, marks: bool) -> Any:

@@ -25,11 +25,14 @@ from mobula.data._lazy import is_instance, np, pa, pc
 class RoundTrip:
     """A block on its way through a function of batches. ``batch`` is what the function gets."""
 
-    def __init__(self, block: Block, batch_format: BatchFormat, *, writable: bool = True) -> None:
+    def __init__(
+        self, block: Block, batch_format: BatchFormat, *, writable: bool = True, arrow_types: bool = False
+    ) -> None:
         self._originals = dict(zip(block.column_names, block.columns, strict=True))
         self._schema = block.schema
         self._format: BatchFormat = batch_format
-        self.batch = formats.to_batch(block, batch_format, writable=writable, marks=True)
+        self._arrow_types = arrow_types
+        self.batch = formats.to_batch(block, batch_format, writable=writable, marks=True, arrow_types=arrow_types)
         self._given = (
             {id(values): (name, values) for name, values in self.batch.items()} if isinstance(self.batch, dict) else {}
         )
@@ -55,6 +58,8 @@ class RoundTrip:
         given_name, given = self._given.get(id(values), (name, None))
         if isinstance(values, pa.Array | pa.ChunkedArray):
             return columns.copied(values)
+        if self._arrow_types and is_instance(getattr(values, "dtype", None), "pandas", "ArrowDtype"):
+            return columns.copied(pa.array(values))
         original = self._originals.get(given_name)
         if values is given and original is not None and not self._has_marks and _is_number(original.type):
             return columns.to_arrow(values)  # most columns of most batches

@@ -217,7 +217,7 @@ def map_batches(
 ) -> Iterator[Block]:
     """Calls a function for each batch."""
     tally = Intake.take_tally(blocks)
-    begin = partial(RoundTrip, batch_format=batch_format, writable=writable)
+    begin = partial(RoundTrip, batch_format=batch_format, writable=writable, arrow_types=context._has_arrow_frames)
     batches = tables.by_rows(blocks, size)
     for given, trip, result in _calls(function, batches, begin, context._skipper, divisible=divisible):
         is_generator = isinstance(result, Iterator)
@@ -312,7 +312,7 @@ def add_column(
     function: Function, name: str, batch_format: BatchFormat, blocks: Iterable[Block], context: TaskContext
 ) -> Iterator[Block]:
     """Adds what a function returns for each batch as a column: a value for each row, or one for all."""
-    begin = partial(RoundTrip, batch_format=batch_format)
+    begin = partial(RoundTrip, batch_format=batch_format, arrow_types=context._has_arrow_frames)
     # An async function gets one block at a time, because blocks are large.
     calls = (call for each in filter(len, blocks) for call in _calls(function, [each], begin, context._skipper))
     for block, trip, values in calls:

@@ -17,6 +17,7 @@ import mobula
 from mobula._library_api.runtime import process, session, successor
 from mobula.data._engine.bad_rows import BadRows
 from mobula.data._engine.balance import Balancer
+from mobula.data._engine.callbacks import Callbacks
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.cpus import CHECK_S, CpuPolicy
 from mobula.data._engine.growth import Growth
@@ -71,6 +72,8 @@ class Run:
         epoch: decides the seeds, if the run is a pass of an iterator whose position can be saved.
         progress: publishes and shows its figures.
         allows_pickles: whether values that fit no type of Arrow may be pickled.
+        enforces_schemas: whether the stages with functions compare the schemas of their blocks.
+        has_arrow_frames: whether functions get DataFrames with Arrow's types.
     """
 
     def __init__(self, context: DataContext, operators: Sequence[tuple[str, Compute]] = ()) -> None:
@@ -81,11 +84,20 @@ class Run:
         self._errors = 0
         self._warned = False
         self.allows_pickles = context.enable_fallback_to_arrow_object_ext_type in (None, True)
+        self.enforces_schemas = context.enforce_schemas
+        self.has_arrow_frames = context.enable_arrow_backed_pandas_conversion
+        # A run without operators only stores the program's values.
+        self._callbacks = Callbacks(context) if operators else None
+        self._tell("before_execution_starts")
         self.stages: list[Stage] = []
         self.epoch = None if context._epoch is None else Epoch(*context._epoch)
         self.bad_rows = BadRows(context.max_errored_rows, operators)
         self._balancer = Balancer(operators)
-        self._growth = growth = Growth(context, operators)
+        try:
+            self._growth = growth = Growth(context, operators)
+        except Exception as error:
+            self._tell("after_execution_fails", error)
+            raise
         self.cpus = growth.present.cpus
         self.stats = RunStats(self._budget_bytes())
         self.progress = Monitor(context.enable_progress_bars)
@@ -103,6 +115,14 @@ class Run:
             compute.needs().get("CPU", 0) * growth.possible.width(compute) for _, compute in operators if compute.pool
         )
         self._cpu_policy = CpuPolicy(pooled, has_cpus=any(node.room({"CPU": 1}) for node in growth.capacity.present))
+
+    def _tell(self, event: str, *args: object) -> None:
+        if self._callbacks is not None:
+            self._callbacks.tell(event, *args)
+
+    def note_step(self) -> None:
+        """Tells the callbacks that a stage looks for the output of its tasks."""
+        self._tell("on_execution_step")
 
     def _budget_bytes(self) -> int:
         options = self._context.execution_options
@@ -130,7 +150,8 @@ class Run:
                     compute.needs(),
                 )
             self._balancer.pool_started(compute)
-            return Pool(name, steps, compute.options, compute.pool, width)
+            deaths_max = self._context.max_consecutive_actor_init_deaths
+            return Pool(name, steps, compute.options, compute.pool, width, deaths_max)
         return Tasks(name, steps, compute.options, width, cpus)
 
     def cpu_policy(self, compute: Compute) -> CpuPolicy:
@@ -222,3 +243,7 @@ class Run:
         self.stats.wall_s = time.monotonic() - self._began
         if self._context.enable_auto_log_stats:
             print(self.stats, file=sys.stderr)
+        if error is None:
+            self._tell("after_execution_succeeds")
+        else:
+            self._tell("after_execution_fails", error)

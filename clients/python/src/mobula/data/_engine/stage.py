@@ -14,6 +14,7 @@ from mobula.data._engine.deaths import DEATHS, Deaths
 from mobula.data._engine.parts import Part, Work
 from mobula.data._engine.position import Position
 from mobula.data._engine.run import Run
+from mobula.data._engine.schemas import SchemaCheck
 from mobula.data._engine.stats import StageStats
 from mobula.data._engine.stream import Label, Receiver
 from mobula.data._engine.task import Step, TaskContext, choose
@@ -92,6 +93,8 @@ class Stage:
         # A task that pauses releases its CPU but keeps a GPU, say, for which a task of the next stage may wait.
         self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
         self._deaths = Deaths()
+        gives_results = any(step.prepare for step in steps) and not any(step.summarizes for step in steps)
+        self._schemas = SchemaCheck(name) if run.enforces_schemas and gives_results else None
         steps = run.bad_rows.steps(steps)
         self.cpu_policy = run.cpu_policy(compute)
         self.workers = run.workers(name, steps, compute, self.cpu_policy)
@@ -133,7 +136,10 @@ class Stage:
 
     def _start(self, work: Sequence[Work], index: int) -> _Task:
         receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
-        context = TaskContext(index, self._run.block_bytes, _skipper=self._run.bad_rows.skipper(self.compute))
+        skipper = self._run.bad_rows.skipper(self.compute)
+        context = TaskContext(
+            index, self._run.block_bytes, _skipper=skipper, _has_arrow_frames=self._run.has_arrow_frames
+        )
         task = _Task(work, context, receiver, self._run.progress.new_key())
         self.progress.task_started(task.key, work)
         self._submit(task, Position())
@@ -160,6 +166,7 @@ class Stage:
 
     def collect(self) -> None:
         """Takes what has come and what there is room for. Raises the error of a task that failed."""
+        self._run.note_step()
         awaited = self.awaited()
         for stream in mobula.wait(awaited, num_returns=len(awaited), timeout=0)[0]:
             task = self._running[stream]
@@ -242,6 +249,8 @@ class Stage:
         self.stats.hold(label.nbytes)
         for subject, choice in label.choices.items():
             choose(self._choices, subject, choice)
+        if self._schemas is not None:
+            self._schemas.add(label)
 
     def _resume(self, task: _Task) -> None:
         self.stats.hold(-task.receiver.held_bytes())

@@ -32,6 +32,7 @@ class TaskContext:
     block_bytes: int
     choices: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     _skipper: Skipper | None = field(default=None, compare=False, repr=False)  # if the run skips bad rows
+    _has_arrow_frames: bool = field(default=False, compare=False, repr=False)
 
 
 def choose(choices: dict[str, str], subject: str, choice: str) -> None:

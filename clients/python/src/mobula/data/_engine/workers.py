@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import logging
 import os
 import threading
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -21,6 +22,8 @@ from mobula.data._engine.stream import ITEMS_PER_BLOCK, MapWorker, run_steps
 from mobula.data._engine.task import Step, TaskContext
 from mobula.data._progress.reports import Channel
 from mobula.exceptions import ActorDiedError, ActorUnavailableError, RayError, RayTaskError
+
+logger = logging.getLogger("mobula.data")
 
 Stream: TypeAlias = mobula.ObjectRefGenerator[Any]
 
@@ -205,11 +208,18 @@ class _Member:
 class Pool:
     """Workers that are actors.
 
-    Only those that are ready get work, so one for which the cluster has no room holds nothing up.
+    Only those that are ready get work, so one for which the cluster has no room holds nothing up. Up to
+    ``deaths_max`` actors in a row that fail while they start are replaced. A negative number means no limit.
     """
 
     def __init__(
-        self, name: str, steps: Sequence[Step], options: Mapping[str, Any], strategy: ActorPoolStrategy, size_max: int
+        self,
+        name: str,
+        steps: Sequence[Step],
+        options: Mapping[str, Any],
+        strategy: ActorPoolStrategy,
+        size_max: int,
+        deaths_max: int = 0,
     ) -> None:
         remote: Any = mobula.remote
         options, self._call_options = split_pool_options(options)
@@ -222,6 +232,9 @@ class Pool:
         self.size_max = size_max
         self._size_limit = strategy.max_size
         self._depth: int = max(strategy.max_tasks_in_flight_per_actor, options.get("max_concurrency", 1))
+        self._name = name
+        self._deaths_max = deaths_max
+        self._deaths = 0  # since an actor last became ready
         self._members: list[_Member] = []
         for _ in range(min(strategy.initial_size, size_max)):
             self._grow()
@@ -250,22 +263,39 @@ class Pool:
         return bool(awaited and mobula.wait(awaited, num_returns=len(awaited), timeout=0)[1])
 
     def _grow(self) -> None:
+        self._members.append(self._new_member())
+
+    def _new_member(self) -> _Member:
         handle = self._class.remote((self._steps,))
-        self._members.append(_Member(handle, handle.prepare.remote()))
+        return _Member(handle, handle.prepare.remote())
 
     def _ready(self) -> list[_Member]:
         return [member for member in self._members[: self.size_max] if member.preparing is None]
 
+    def _replaced(self, at: int, error: RayError) -> bool:
+        """Replaces a member that has failed while it started, and reports whether the limit has allowed that."""
+        self._deaths += 1
+        if 0 <= self._deaths_max < self._deaths:
+            return False
+        logger.warning("an actor of %s failed while it started, and is replaced: %s", self._name, error)
+        _stop(self._members[at], at_once=True)
+        self._members[at] = self._new_member()
+        return True
+
     def has_room(self) -> bool:
-        for member in self._members:
+        for at, member in enumerate(self._members):
             if member.preparing is not None and mobula.wait([member.preparing], timeout=0)[0]:
                 try:
                     mobula.get(member.preparing)
-                except ActorUnavailableError as error:
-                    if self.outlives_retries and not isinstance(error, RayTaskError):
+                except RayError as error:
+                    if self._replaced(at, error):
+                        continue
+                    is_death = isinstance(error, ActorUnavailableError) and not isinstance(error, RayTaskError)
+                    if self.outlives_retries and is_death:
                         raise ActorDiedError(f"The actor died again and again while it started. {error}") from None
                     raise
                 member.preparing = None
+                self._deaths = 0
         if all(member.running for member in self._members):
             for _ in range(min(len(self._members), self.size_max - len(self._members))):
                 self._grow()

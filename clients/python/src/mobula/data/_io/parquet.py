@@ -18,7 +18,15 @@ from mobula.data._engine.source import Definition, Source
 from mobula.data._io import arrow_filters
 from mobula.data._io.files import Files, reading, with_constants
 from mobula.data._io.parquet_batches import RowGroups
-from mobula.data._io.parquet_footers import Footer, Footers, Group, read_metadata, widened, with_tensors
+from mobula.data._io.parquet_footers import (
+    Footer,
+    Footers,
+    Group,
+    read_metadata,
+    widened,
+    with_object_types,
+    with_tensors,
+)
 from mobula.data._io.parquet_skipping import Skipper
 from mobula.data._io.parquet_statistics import matching_groups
 from mobula.data._io.paths import File
@@ -81,10 +89,13 @@ class _WholeFileReader:
     block_bytes: int
     int96_unit: str | None
     condition: Condition | None
+    loads_pickles: bool
 
     def read(self, file: File, constants: Mapping[str, object]) -> Iterator[Block]:
         reader = self.reader
         (schema, metadata) = read_metadata(file, self.int96_unit)
+        if self.loads_pickles:
+            schema = with_object_types(schema)
         if self.sample:
             wider = widened(reader.schema, self.sample, file, schema, constants)
             reader = replace(reader, schema=wider, names=wider.names if self.has_all_columns else reader.names)
@@ -224,6 +235,7 @@ class ParquetSource(Source):
             block_bytes,
             footers.int96_unit,
             condition,
+            footers.loads_pickles,
         )
         return [
             (Work(partial(whole.read, file, self._files.constants(file))), round(file.size * growth)) for file in files

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 from mobula._library_api.storage import at_once, evenly
+from mobula.data import _variables
 from mobula.data._blocks import columns, unify
 from mobula.data._blocks.tables import Block
 from mobula.data._io.files import Files, reading, with_constants
@@ -112,12 +113,14 @@ class Footers:
         sample: the files whose footers stand for all, or none. There is a sample only of many remote files, and only if
             it has one schema.
         int96_unit: the unit in which times of the type INT96 are read.
+        loads_pickles: whether the columns that Ray has pickled are Python objects instead of bytes.
         schema: the columns of all files. Until ``is_complete``, they are those of the sample and of the paths.
     """
 
     def __init__(self, files: Files, given: pa.Schema | None, int96_unit: str | None) -> None:
         self._files = files
         self.int96_unit = int96_unit
+        self.loads_pickles = _variables.loads_pickles()
         self.given = given
         self.is_complete = False
         self._known: dict[str, Footer] = {}
@@ -136,9 +139,12 @@ class Footers:
     def of(self, files: Sequence[File]) -> list[Footer]:
         """Returns the footers of some files."""
         missing = {file.path: file for file in files if file.path not in self._known}
-        read = for_each(lambda file: Footer.of(*read_metadata(file, self.int96_unit)), list(missing.values()))
-        self._known.update(zip(missing, read, strict=True))
+        self._known.update(zip(missing, for_each(self._read, list(missing.values())), strict=True))
         return [self._known[file.path] for file in files]
+
+    def _read(self, file: File) -> Footer:
+        schema, metadata = read_metadata(file, self.int96_unit)
+        return Footer.of(with_object_types(schema) if self.loads_pickles else schema, metadata)
 
     def complete(self) -> None:
         """Reads all footers. Raises ValueError, which names a file, if the types of a column conflict."""
@@ -186,6 +192,16 @@ def with_tensors(block: Block) -> Block:
                 at, field.name, kind.wrap_array(columns.whole(block.column(at)).cast(kind.storage_type))
             )
     return block
+
+
+def with_object_types(schema: pa.Schema) -> pa.Schema:
+    """Returns a schema in which the columns that Ray has pickled are Python objects. To read them can run any code."""
+    return pa.schema(
+        pa.field(field.name, columns.pickled([]).type)
+        if (field.metadata or {}).get(b"ARROW:extension:name") == b"ray.data.arrow_pickled_object"
+        else field
+        for field in schema
+    )
 
 
 def _types(schema: pa.Schema, constants: Mapping[str, object]) -> dict[str, pa.DataType]:
