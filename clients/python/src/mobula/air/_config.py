@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from mobula._library_api.calls import check_selectors
@@ -23,12 +23,26 @@ class CheckpointConfig:
     """When checkpoints are saved, and which ones are kept.
 
     Attributes:
-        num_to_keep: how many of the best checkpoints are kept, in addition to the latest. None keeps all.
+        num_to_keep: how many of the best checkpoints are kept, in addition to the latest. The default, None, keeps all.
         checkpoint_score_attribute: the metric that ranks checkpoints. By default, newer is better. No checkpoint is
             deleted until one has this metric.
-        checkpoint_score_order: "max" or "min".
-        checkpoint_frequency: the number of steps between the checkpoints of a Trainable class.
-        checkpoint_at_end: whether a Trainable class is saved when it finishes.
+        checkpoint_score_order: "max" (the default) if a greater value is better, or else "min".
+        checkpoint_frequency: the number of steps between the checkpoints of a Trainable class. The default, 0, saves
+            none between steps. A function passes its checkpoints to ``report`` instead.
+        checkpoint_at_end: whether a Trainable class is saved when it finishes. By default, a Tuner saves it if the
+            class defines ``save_checkpoint``.
+
+    Examples:
+        Keep the checkpoint with the lowest loss, and the latest one:
+
+        >>> from mobula import train
+        >>> def overfit():
+        ...     for loss in [0.9, 0.2, 0.5, 0.7]:
+        ...         train.report({"loss": loss}, checkpoint=train.Checkpoint.from_dict({}))
+        >>> keep = train.CheckpointConfig(1, checkpoint_score_attribute="loss", checkpoint_score_order="min")
+        >>> result = train.DataParallelTrainer(overfit, run_config=train.RunConfig(checkpoint_config=keep)).fit()
+        >>> sorted(metrics["loss"] for _, metrics in result.best_checkpoints)
+        [0.2, 0.7]
     """
 
     num_to_keep: int | None = None
@@ -59,8 +73,21 @@ class FailureConfig:
     """How a run handles failures.
 
     Attributes:
-        max_failures: how often a trial or a training run restarts from its latest checkpoint. -1 means no limit.
+        max_failures: how often a trial or a training run restarts from its latest checkpoint. The default is 0, and -1
+            means no limit.
         fail_fast: whether the first failed trial stops the experiment. With "raise", the trial's exception is raised.
+            The default is False. With any other value, ``max_failures`` must be 0.
+
+    Examples:
+        >>> from mobula import train
+        >>> def fail_once():
+        ...     if train.get_checkpoint() is None:
+        ...         train.report({"resumed": False}, checkpoint=train.Checkpoint.from_dict({}))
+        ...         raise RuntimeError("a simulated failure")
+        ...     train.report({"resumed": True})
+        >>> run_config = train.RunConfig(failure_config=train.FailureConfig(max_failures=1))
+        >>> train.DataParallelTrainer(fail_once, run_config=run_config).fit().metrics["resumed"]
+        True
     """
 
     max_failures: int = 0
@@ -80,11 +107,13 @@ class SyncConfig:
     """How soon files reach remote storage. Local storage is written directly, so it needs no synchronization.
 
     Attributes:
-        sync_period: the longest time between uploads of results, in seconds. Results are also uploaded soon after each
-            checkpoint and each trial.
+        sync_period: the longest time between uploads of results, in seconds. The default is 300. Results are also
+            uploaded soon after each checkpoint and each trial.
         sync_timeout: has no effect. The timeouts of the file system apply.
-        sync_artifacts: the files in a trial's working directory are uploaded when the trial stops.
-        sync_artifacts_on_checkpoint: with sync_artifacts, they are also uploaded with each checkpoint.
+        sync_artifacts: whether the files in a trial's working directory are uploaded when the trial stops. The default
+            is False.
+        sync_artifacts_on_checkpoint: whether ``sync_artifacts`` also uploads them with each checkpoint. The default is
+            True.
     """
 
     sync_period: int = 300
@@ -100,15 +129,33 @@ class ScalingConfig:
     """The number of training workers, and their resources.
 
     A field may be a Tune search space, so the values are validated only when they are used.
+
+    Examples:
+        >>> from mobula import train
+        >>> train.ScalingConfig(num_workers=4, use_gpu=True).total_resources
+        {'GPU': 4.0}
+        >>> train.ScalingConfig(num_workers=2, resources_per_worker={"CPU": 4}).total_resources
+        {'CPU': 8.0}
+
+        An elastic group has between two and eight workers:
+
+        >>> elastic = train.ScalingConfig(num_workers=(2, 8))
+        >>> elastic.min_workers, elastic.max_workers
+        (2, 8)
     """
 
     num_workers: int | tuple[int, int] = 1
     """The number of workers, or the minimum and maximum for an elastic group, whose size follows the free resources."""
     use_gpu: bool = False
+    """Whether each worker reserves one GPU instead of one CPU. A TorchTrainer then uses NCCL instead of gloo."""
     resources_per_worker: dict[str, float] | None = None
+    """The resources of each worker, such as ``{"CPU": 4}``. They are merged into the default of one CPU or one GPU."""
     placement_strategy: str = "PACK"
+    """The strategy of the workers' placement group: "PACK", "SPREAD", "STRICT_PACK" or "STRICT_SPREAD"."""
     accelerator_type: str | None = None
+    """The type of accelerator that the workers' nodes must have, such as "A100". By default, any node will do."""
     trainer_resources: dict[str, float] | None = None
+    """The resources of the process that coordinates the workers. They are reserved only in a trial of Tune."""
     elastic_resize_monitor_interval_s: float = 60.0
     """How long an elastic group below its maximum size runs before it checks for free resources, in seconds."""
     label_selector: dict[str, str] | list[dict[str, str]] | None = None
@@ -195,17 +242,34 @@ class RunConfig:
     """The storage, the stopping conditions and the callbacks of a run.
 
     Attributes:
-        name: the run's directory below storage_path; by default the function's name and the time.
-        storage_path: a directory or a URI such as s3://bucket/folder; by default ~/ray_results. local_dir is its older
-            name.
-        storage_filesystem: the pyarrow file system that contains storage_path.
-        verbose: 0 prints no progress.
-        stop: for Tune, when to stop a trial: a dict of metrics and their limits, a function of the trial id and the
-            result, or a Stopper.
-        progress_reporter: for Tune, a CLIReporter that chooses the columns.
-        log_to_file: for Tune, whether a trial's output is written to files in its directory: True, a file name, or two
-            file names.
-        worker_runtime_env: the runtime environment of workers and trials.
+        name: the run's directory below ``storage_path``. The default is the name of the trainable or of the trainer's
+            class, followed by the time. A trainer resumes from the latest checkpoint in this directory.
+        storage_path: a directory, or a URI such as ``s3://bucket/folder``. The default is ``~/ray_results``.
+        storage_filesystem: the pyarrow file system that contains ``storage_path``. By default, the path determines it.
+        failure_config: how often the run restarts after a failure. By default, it does not restart.
+        checkpoint_config: which checkpoints are kept. By default, all are kept.
+        sync_config: how soon files reach remote storage. The default is ``SyncConfig()``.
+        verbose: with 0, no progress is printed. By default, it is printed.
+        stop: when to stop a trial or a training run. It is a dict of metrics and their thresholds, a function of the
+            trial id and the result, or a Stopper. By default, each runs to its end.
+        callbacks: instances of ``tune.Callback`` for a Tuner, or of ``train.UserCallback`` for a trainer. By default,
+            there are none.
+        progress_reporter: for Tune, a CLIReporter that chooses the columns. By default, Tune chooses them.
+        log_to_file: for Tune, whether a trial's output is written to files in its directory. It is False (the default),
+            True, a file name, or two file names.
+        local_dir: the older name of ``storage_path``.
+        worker_runtime_env: the runtime environment of workers and trials. By default, they have that of the job.
+
+    Examples:
+        >>> import os
+        >>> from mobula import tune
+        >>> def count(config):
+        ...     for step in range(100):
+        ...         tune.report({"step": step})
+        >>> run_config = tune.RunConfig(name="count", storage_path="results", stop={"step": 3}, verbose=0)
+        >>> results = tune.Tuner(count, run_config=run_config).fit()
+        >>> os.path.relpath(results.experiment_path), results[0].metrics["step"]
+        ('results/count', 3)
     """
 
     name: str | None = None
@@ -225,7 +289,11 @@ class RunConfig:
     def __post_init__(self) -> None:
         path = self.storage_path or self.local_dir
         if not is_remote(self.storage_filesystem):
+            preset = None if path else os.environ.get("RAY_STORAGE")
+            path = path or preset
             self.storage_path = path if path and is_uri(path) else local_path(path or _DEFAULT_STORAGE)
+            if preset:
+                vars(self)["_preset"] = self.storage_path
         elif path is None and self.storage_path is None:
             raise ValueError("storage_filesystem needs a storage_path, which is a directory within it")
         else:
@@ -244,6 +312,12 @@ class RunConfig:
     def directory(self, default_name: str) -> str:
         """Creates the directory of the run, and returns its path. Raises OSError if it cannot be written."""
         return run_location(self, default_name).path
+
+
+def without_preset(config: RunConfig) -> RunConfig:
+    """Returns the settings as they would be without RAY_STORAGE, which Ray applies to Tune but not to Train."""
+    is_preset = vars(config).get("_preset", "") == config.storage_path
+    return replace(config, storage_path=_DEFAULT_STORAGE) if is_preset else config
 
 
 def run_location(config: RunConfig, default_name: str) -> Location:

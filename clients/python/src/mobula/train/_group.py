@@ -18,7 +18,7 @@ from mobula.air import Checkpoint, Context
 from mobula.air import _session as sessions
 from mobula.air._trial_label import trial_label
 from mobula.exceptions import RayError
-from mobula.train import _deadline, _errors
+from mobula.train import _deadline, _errors, _health
 from mobula.train._backend import BackendConfig
 from mobula.train._network import listen, local_address
 from mobula.train._reservation import Reservation
@@ -123,11 +123,15 @@ class TrainWorker:
         """Runs it up to its next event."""
         return self._session.advance(answer)
 
+    def ping(self) -> None:
+        """Shows that the process answers."""
+
 
 @functools.cache
-def _worker_class(imports: tuple[str, ...]) -> Any:
+def _worker_class(imports: tuple[str, ...], answers_pings: bool = False) -> Any:
     """Returns the actor class for workers that share one import of these packages."""
-    actor: Any = mobula.remote(TrainWorker)
+    remote: Any = mobula.remote(concurrency_groups={_health.GROUP: 1}) if answers_pings else mobula.remote
+    actor: Any = remote(TrainWorker)
     actor._code.imports = imports
     return actor
 
@@ -139,6 +143,7 @@ class WorkerGroup:
         self.workers: list[Any] = []
         self.node_ids: list[str] = []
         self._config = config
+        self._health: _health.HealthCheck | None = None
         self._backend = config.backend_cls()
 
     @classmethod
@@ -164,8 +169,9 @@ class WorkerGroup:
         first = len(bundles) - reservation.size
         if group._backend.share_cuda_visible_devices and bundles[first].get("GPU"):
             runtime_env = _sharing_gpus(runtime_env, reservation.group.id.hex(), first)
+        health_s = _health.timeout_s()
         # a subclass may change settings before the import
-        actor = _worker_class(vars(type(group._backend)).get("_first_imports", ()))
+        actor = _worker_class(vars(type(group._backend)).get("_first_imports", ()), health_s is not None)
         actor = cast(Any, named_class(actor, name))
         try:
             for index in range(first, len(bundles)):
@@ -186,6 +192,7 @@ class WorkerGroup:
             group._assign_ranks(context, name)
             group._backend.on_start(group, config)
             group._backend.on_training_start(group, config)
+            group._health = None if health_s is None else _health.HealthCheck(group.workers, health_s)
             yield group
         finally:
             for worker in group.workers if mobula.is_initialized() else ():
@@ -259,11 +266,14 @@ class WorkerGroup:
         return ref
 
 
-def gather(refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = ()) -> list[T]:
+def gather(
+    refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = (), health: _health.HealthCheck | None = None
+) -> list[T]:
     """Returns the results of one call on each worker, or on those of some ranks.
 
     Raises WorkerGroupError soon after one has failed, because the others may wait for it for ever. Raises
-    TrainingFailedError if some ranks wait at a meeting to which others do not come.
+    TrainingFailedError if some ranks wait at a meeting to which others do not come. With ``health``, a worker that
+    does not answer has failed too.
     """
     pending = dict(zip(refs, ranks or range(len(refs)), strict=True))
     values: dict[int, T] = {}
@@ -273,6 +283,8 @@ def gather(refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = ()) -> list[T]:
     try:
         while pending and time.monotonic() < grace_end:
             ready, _ = mobula.wait(list(pending), timeout=_GRACE_S)
+            if not ready and health and not failures and (failures := health.failures(pending.values())):
+                break
             if not ready and meeting and not failures:
                 meeting[1].check(
                     f"ranks {list(pending.values())} to call {meeting[0]}, as every rank must; "

@@ -142,7 +142,8 @@ class Run:
                 [
                     worker.begin.remote(self._function, checkpoint, own)
                     for worker, own in zip(group.workers, shards, strict=True)
-                ]
+                ],
+                health=group._health,
             )
             further = self._demand.further(group.node_ids) if self._size < self._demand.most else []
             answer: object
@@ -164,7 +165,8 @@ class Run:
                     [
                         worker.advance.remote(None if answer is None else WritableCopy(answer))
                         for worker in group.workers
-                    ]
+                    ],
+                    health=group._health,
                 )
             self._returned = events[0].value
             group.finish()

@@ -12,7 +12,7 @@ from mobula._library_api.ray_options import ray_keywords, unsupported
 from mobula._library_api.runtime import session
 from mobula._library_api.signatures import read_signature
 from mobula.air import Checkpoint, Context, Result, RunConfig, ScalingConfig
-from mobula.air._config import run_location
+from mobula.air._config import run_location, without_preset
 from mobula.air._metrics import Metrics
 from mobula.air._workspace import Workspace
 from mobula.train._backend import BackendConfig
@@ -32,15 +32,30 @@ class DataParallelTrainer:
     """Runs a function on every worker of a group.
 
     Args:
-        train_loop_per_worker: takes train_loop_config, or nothing.
-        train_loop_config: each worker gets a copy.
-        backend_config: sets up a framework on the workers.
-        scaling_config: how many workers there are, and their resources.
-        run_config: where results go, which checkpoints are kept, and how often the group may fail.
-        datasets: the datasets for ``get_dataset_shard``, by name.
-        dataset_config: which of them are split.
-        resume_from_checkpoint: what ``get_checkpoint`` returns while the run has no checkpoint of its own.
-        metadata: what ``get_context().get_metadata()`` returns.
+        train_loop_per_worker: the training function. It takes ``train_loop_config``, or no argument.
+        train_loop_config: a dict of which each worker gets a copy. By default, the function gets an empty dict.
+        backend_config: sets up a framework on the workers. By default, they only get variables such as ``RANK``.
+        scaling_config: how many workers there are, and their resources. The default is one worker with one CPU.
+        run_config: where results go, which checkpoints are kept, and how often the group may fail. The default is
+            ``RunConfig()``.
+        datasets: the datasets for ``get_dataset_shard`` by name, or functions that return them. By default, there are
+            none.
+        dataset_config: which datasets are split among the workers. By default, all are split.
+        resume_from_checkpoint: what ``get_checkpoint`` returns while the run has no checkpoint of its own. The default
+            is None.
+        metadata: what ``get_context().get_metadata()`` returns. The default is an empty dict.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula import train
+        >>> def train_func(config):
+        ...     train.report({"global_batch_size": config["batch_size"] * train.get_context().get_world_size()})
+        >>> _ = mobula.init(num_cpus=2)
+        >>> trainer = train.DataParallelTrainer(
+        ...     train_func, train_loop_config={"batch_size": 32}, scaling_config=train.ScalingConfig(num_workers=2)
+        ... )
+        >>> trainer.fit().metrics["global_batch_size"]
+        64
     """
 
     _tunable_loop_keys: tuple[str, ...] = ()  # keys of train_loop_config that a param_space may have at its top
@@ -90,10 +105,15 @@ class DataParallelTrainer:
             TrainingFailedError: the cluster lacks the resources for the workers, or the ranks do not report equally
                 often.
         """
+        if os.environ.get("RAY_TRAIN_V2_ENABLED", "").lower() in ("0", "false"):
+            from mobula.train import _trial
+
+            return _trial.fit(self)
         _check(self.run_config)
         demand = self._demand()
         location = run_location(
-            self.run_config, f"{type(self).__name__}_{time.strftime('%Y-%m-%d_%H-%M-%S')}_{os.urandom(3).hex()}"
+            without_preset(self.run_config),
+            f"{type(self).__name__}_{time.strftime('%Y-%m-%d_%H-%M-%S')}_{os.urandom(3).hex()}",
         )
         name = self.run_config.name or location.name
         with (

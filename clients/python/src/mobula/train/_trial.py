@@ -11,11 +11,12 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from mobula import air, tune
-from mobula.air import Checkpoint, FailureConfig, PlacementGroupFactory
+from mobula.air import Checkpoint, FailureConfig, PlacementGroupFactory, Result
 from mobula.air._checkpoint import checkpoint_at
 from mobula.air._location import Location, locate
 from mobula.air._metrics import Metrics
 from mobula.air._replace import Gather, gathering
+from mobula.train._errors import TrainingFailedError
 from mobula.train._reservation import Demand, Reservation
 from mobula.train._run import Run
 from mobula.util.placement_group import get_current_placement_group
@@ -70,6 +71,16 @@ def _variant(trainer: DataParallelTrainer, config: Metrics) -> DataParallelTrain
     variant.datasets = {**trainer.datasets, **config.get("datasets", {})}
     variant.run_config = dataclasses.replace(trainer.run_config, failure_config=FailureConfig(), stop=None, verbose=0)
     return variant
+
+
+def fit(trainer: DataParallelTrainer) -> Result:
+    """Runs a training as the only trial of an experiment, as the first version of Ray Train does."""
+    result = tune.Tuner(trainer).fit()[0]
+    if isinstance(result.error, TrainingFailedError):
+        raise result.error
+    if result.error is not None:
+        raise TrainingFailedError(f"the training has failed: {result.error}") from result.error
+    return result
 
 
 def trainable(trainer: DataParallelTrainer) -> Callable[[Metrics], object]:
