@@ -126,6 +126,20 @@ class ActorClass(Generic[T]):
         If the constructor fails, the first method call raises the error.
 
         Raises TypeError if the arguments do not match the constructor, and ValueError if the name is taken.
+
+        Examples:
+            >>> import mobula
+            >>> @mobula.remote
+            ... class Counter:
+            ...     def __init__(self, start=0):
+            ...         self.value = start
+            ...
+            ...     def add(self, n):
+            ...         self.value += n
+            ...         return self.value
+            >>> counter = Counter.remote(start=10)
+            >>> mobula.get(counter.add.remote(1))
+            11
         """
         options = self._default_options
         name = options.get("name")
@@ -219,7 +233,30 @@ class ActorClass(Generic[T]):
         return self._code.register(s, template, self._class, self._class_name)
 
     def options(self, **options: Unpack[typed.ActorOptions]) -> ActorClass[T]:
-        """Returns a copy of this class with other options. Raises ValueError or TypeError for invalid options."""
+        """Returns a copy of this class with other options.
+
+        Args:
+            **options: the options of `mobula.remote` for classes, except ``concurrency_groups``. An option that you
+                leave out keeps its value.
+
+        Raises:
+            ValueError: an option is unknown, or its value is invalid.
+            TypeError: an option has the wrong type.
+
+        Examples:
+            >>> import mobula
+            >>> @mobula.remote
+            ... class Counter:
+            ...     def __init__(self, start=0):
+            ...         self.value = start
+            ...
+            ...     def add(self, n):
+            ...         self.value += n
+            ...         return self.value
+            >>> counter = Counter.options(name="hits", max_restarts=3).remote()
+            >>> mobula.get(counter.add.remote(1))
+            1
+        """
         base = {k: v for k, v in self._default_options.items() if k != "concurrency_groups"}
         merged = base | without_booleans(options)
         check_actor(merged, in_options=True)
@@ -505,11 +542,26 @@ class ForeignActorClass:
 
 
 def exit_actor() -> NoReturn:
-    """Exits the current actor when the running call has unwound.
+    """Stops the current actor gracefully, when the running call has unwound.
 
-    This call and all later calls fail with the actor's death.
+    This call and all calls that have not started fail with ActorDiedError. Other running calls finish. The actor runs
+    ``__ray_shutdown__`` and its exit handlers, and is not restarted.
 
-    Raises TypeError outside of an actor.
+    Raises:
+        TypeError: the caller is not in an actor.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... class Server:
+        ...     def stop(self):
+        ...         mobula.exit_actor()
+        >>> server = Server.remote()
+        >>> try:
+        ...     mobula.get(server.stop.remote())
+        ... except mobula.exceptions.ActorDiedError:
+        ...     print("stopped")
+        stopped
     """
     worker = process.worker
     if worker is None or not worker.actor_id:

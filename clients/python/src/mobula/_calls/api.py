@@ -34,14 +34,29 @@ def get(object_refs: ListOf[ObjectRef[T]], *, timeout: float | None = None) -> l
 def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bool = False) -> Any:
     """Returns the value of a ref, or the values of a list of refs in the same order.
 
-    Arrays are read-only views of shared memory. The call waits without limit, or for ``timeout`` seconds. A timeout of
-    0 does not wait. A remote driver then still downloads a value that is ready, however long that takes.
+    Arrays are read-only views of shared memory. In a coroutine, write ``await ref`` instead.
+
+    Args:
+        object_refs: a ref, or a list of refs.
+        timeout: the most seconds to wait. By default, there is no limit. A timeout of 0 does not wait. A remote driver
+            then still downloads a value that is ready, however long that takes.
 
     Raises:
-        GetTimeoutError: the timeout has passed.
-        ValueError, TypeError: the argument is not a ref or a list of refs.
+        GetTimeoutError: the timeout has passed. The tasks keep running.
+        ValueError: the argument is neither a ref nor a list.
+        TypeError: an item of the list is not a ref.
         Exception: the error of the first failed ref, without waiting for later refs. If a task raised an exception, the
             error is both a RayTaskError and an instance of that exception's class.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... def square(x):
+        ...     return x * x
+        >>> mobula.get(square.remote(3))
+        9
+        >>> mobula.get([square.remote(x) for x in range(4)], timeout=60)
+        [0, 1, 4, 9]
     """
     try:
         if isinstance(object_refs, ObjectRef):
@@ -163,9 +178,29 @@ def _warn_in_loop() -> None:
 
 
 def put(value: T, *, portable: bool = False, _owner: Any = None, _tensor_transport: str | None = None) -> ObjectRef[T]:
-    """Stores a value as an object and returns its ref. With ``portable``, every language can read the object.
+    """Stores a value as an object and returns its ref.
 
-    Raises TypeError if the value is a ref or cannot be serialized, and ObjectStoreFullError if there is no room.
+    If many calls need the same large value, put it once and pass the ref. The object is freed when its last ref is
+    gone.
+
+    Args:
+        value: anything that cloudpickle can pickle. A later change of the value does not change the object.
+        portable: whether Go and TypeScript can read the object too. The default is False.
+        _owner: not supported. An object outlives the process that has put it.
+        _tensor_transport: has no effect.
+
+    Raises:
+        TypeError: the value is a ref, or cannot be serialized.
+        ObjectStoreFullError: there is no room for the value.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... def look_up(table, key):
+        ...     return table[key]
+        >>> prices = mobula.put({"tea": 3, "milk": 2})
+        >>> mobula.get([look_up.remote(prices, key) for key in ("tea", "milk")])
+        [3, 2]
     """
     if isinstance(value, ObjectRef):
         raise TypeError(
@@ -207,11 +242,40 @@ def wait(
 def wait(
     ray_waitables: list[Any], *, num_returns: int = 1, timeout: float | None = None, fetch_local: bool = True
 ) -> tuple[list[Any], list[Any]]:
-    """Waits until ``num_returns`` of the refs are ready, or for ``timeout`` seconds.
+    """Waits until some of the refs are ready, and returns the ready refs and the others.
 
-    A stream is ready when its next item is ready, and once it has ended.
-    Returns two lists in the given order: at most ``num_returns`` ready refs, and all other refs.
-    Raises TypeError if the argument is not a list of refs, and ValueError for duplicates or an invalid ``num_returns``.
+    A ref is ready when its task has returned or failed. A stream is ready when its next item is ready, and once it has
+    ended.
+
+    Args:
+        ray_waitables: a list of refs or streams, without duplicates.
+        num_returns: how many of them must be ready. The default is 1.
+        timeout: the most seconds to wait. After that time, the function returns the refs that are ready, and raises
+            nothing. By default, there is no limit.
+        fetch_local: has no effect.
+
+    Returns:
+        Two lists in the given order. The first has at most ``num_returns`` ready refs, and the second has all other
+            refs.
+
+    Raises:
+        TypeError: the argument is not a list of refs.
+        ValueError: the list has duplicates, ``num_returns`` is invalid, or the timeout is negative.
+
+    Examples:
+        Handle each result as soon as it is ready:
+
+        >>> import mobula
+        >>> @mobula.remote
+        ... def square(x):
+        ...     return x * x
+        >>> pending = [square.remote(x) for x in range(4)]
+        >>> total = 0
+        >>> while pending:
+        ...     ready, pending = mobula.wait(pending)
+        ...     total += mobula.get(ready[0])
+        >>> total
+        14
     """
     if isinstance(ray_waitables, (ObjectRef, ObjectRefGenerator)):
         expected = "ray.ObjectRef or ray.ObjectRefGenerator"
@@ -321,16 +385,36 @@ def _wait_streams(s: Session, waitables: Sequence[Any], count: int, timeout: flo
 
 
 def cancel(ray_waitable: Waitable, *, force: bool = False, recursive: bool = True) -> None:
-    """Cancels a task.
+    """Cancels a task or a call of an actor.
 
-    A task that has not started is dropped. A running task gets a KeyboardInterrupt, or is killed with ``force``.
+    A task that has not started is dropped. A running task gets a KeyboardInterrupt. The task's refs then raise
+    TaskCancelledError, unless it finished first.
 
     A running actor method can check ``get_runtime_context().is_canceled()``. If the method is async, its asyncio task
     is cancelled. A generator method stops at its next item.
 
-    With ``recursive``, the tasks that the task submitted are cancelled too. The task's refs raise TaskCancelledError,
-    unless it finished first. Raises TypeError if the argument is not a ref, and ValueError for ``force`` with an actor
-    method.
+    Args:
+        ray_waitable: a ref or the stream of the task.
+        force: whether the worker of a running task is killed instead of interrupted. The default is False.
+        recursive: whether the tasks that the task has submitted are cancelled too. The default is True.
+
+    Raises:
+        TypeError: the argument is not a ref or a stream.
+        ValueError: ``force`` is given for an actor method.
+
+    Examples:
+        >>> import time
+        >>> import mobula
+        >>> @mobula.remote
+        ... def slow():
+        ...     time.sleep(600)
+        >>> ref = slow.remote()
+        >>> mobula.cancel(ref)
+        >>> try:
+        ...     mobula.get(ref)
+        ... except mobula.exceptions.TaskCancelledError:
+        ...     print("cancelled")
+        cancelled
     """
     if isinstance(ray_waitable, ObjectRefGenerator):
         ray_waitable = ray_waitable._generator_ref
@@ -355,12 +439,33 @@ class _StubActor(Protocol):
 def kill(actor: ActorHandle[Any] | type[Actor] | _StubActor, *, no_restart: bool = True) -> None:
     """Kills an actor immediately.
 
-    Running calls fail, and exit handlers do not run. ``no_restart=False`` uses one of the actor's restarts.
+    Running calls fail, and exit handlers do not run. To stop an actor gracefully, let it call `exit_actor`.
 
-    That also holds while the constructor runs. With ``no_restart=False``, nothing happens to an actor that still waits
-    for its process.
+    Args:
+        actor: a handle of the actor.
+        no_restart: whether the actor stays dead. The default is True. False uses one of the actor's restarts, even
+            while its constructor runs. With False, nothing happens to an actor that still waits for its process.
 
-    Raises ValueError if the argument is not an actor handle.
+    Raises:
+        ValueError: the argument is not an actor handle.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... class Counter:
+        ...     def __init__(self, start=0):
+        ...         self.value = start
+        ...
+        ...     def add(self, n):
+        ...         self.value += n
+        ...         return self.value
+        >>> counter = Counter.remote()
+        >>> mobula.kill(counter)
+        >>> try:
+        ...     mobula.get(counter.add.remote(1))
+        ... except mobula.exceptions.ActorDiedError:
+        ...     print("dead")
+        dead
     """
     s = session()
     if not isinstance(actor, ActorHandle):

@@ -56,22 +56,112 @@ def remote(**options: Unpack[typed.ActorOptions]) -> typed.ClassDecorator: ...
 def remote(*args: Any, **options: Any) -> Any:
     """Makes a function or a class remote. Write ``@remote``, or ``@remote(num_cpus=2, …)`` with options.
 
-    Each call of a remote function runs as a task, and each instance of a remote class is an actor.
+    Each call of a remote function runs as a task, and each instance of a remote class is an actor. Call either with
+    ``.remote(...)``, and change the options for some calls with ``.options(...)``.
 
-    Both take these options: num_cpus, num_gpus, memory, memory_limit, resources, accelerator_type, label_selector,
-    fallback_strategy, name, runtime_env, scheduling_strategy, priority, enable_task_events and _labels.
+    The options from ``num_cpus`` to ``_labels`` apply to both. Those from ``num_returns`` to
+    ``_generator_backpressure_num_objects`` apply only to functions, and those from ``max_restarts`` on only to classes.
 
-    Functions also take num_returns, portable, max_retries, retry_exceptions, retry_delay, retry_delay_max, time_limit,
-    max_calls and _generator_backpressure_num_objects.
+    Args:
+        *args: the function or the class, if the decorator has no options.
+        **options: the options below.
 
-    Classes also take max_restarts, max_task_retries, max_pending_calls, max_concurrency, concurrency_groups,
-    allow_out_of_order_execution, lifetime, durable, namespace, get_if_exists and replace.
-
-    The manual's page "Options of tasks and actors" lists every numeric option with its range and its default.
+    Keyword Args:
+        num_cpus (float): the CPUs to reserve, which may be a fraction. The default is 1 for a task. By default, an
+            actor needs 1 to be placed, and 0 while it lives.
+        num_gpus (float): the GPUs to reserve, as a whole number or a fraction below 1. The default is 0.
+        memory (float): the bytes of memory to reserve. The reservation is not enforced. The default is 0.
+        memory_limit (float): the bytes of memory above which the worker is killed, at least 32 MiB. By default, there
+            is no limit.
+        resources (dict): the custom resources to reserve, such as ``{"disk": 0.5}``. The default is none.
+        accelerator_type (str): the type of accelerator that the node must have. By default, any node will do.
+        label_selector (dict): conditions on the labels of the node, such as ``{"zone": "a"}``. A condition may also be
+            ``"!a"``, ``"in(a,b)"`` or ``"!in(a,b)"``. By default, any node will do.
+        fallback_strategy (list): alternatives to ``label_selector`` that are tried in order, such as
+            ``[{"label_selector": {"zone": "b"}}]``. The default is none.
+        scheduling_strategy (str | object): where the work may run. It is ``"DEFAULT"``, which is the default,
+            ``"SPREAD"``, or a strategy from `mobula.util.scheduling_strategies`.
+        priority (int): the priority among the waiting work of the same job, from -9 to 9. A higher priority starts
+            first. The default is 0.
+        runtime_env (dict): the variables and packages of the worker, such as ``{"env_vars": {"STAGE": "test"}}``. The
+            default is the runtime environment of the caller.
+        name (str): for a task, its name in listings, which by default is the function's name. For an actor, the name by
+            which `get_actor` finds it. By default, an actor has no name.
+        enable_task_events (bool): whether the work is kept in the history of finished tasks. The default is True.
+        _labels (dict): labels of the work itself, for listings and queries. The default is none.
+        num_returns (int | str): the number of results, each of which gets its own ref. For a generator, ``"streaming"``
+            returns a stream, and ``"dynamic"`` returns one ref to all refs of the items. The default is 1, or
+            ``"streaming"`` for a generator.
+        max_retries (int): how often the task is retried after a crash, a lost node, or an exception that
+            ``retry_exceptions`` allows. -1 means no limit. The default is 3.
+        retry_exceptions (bool | list): whether a call that raises an exception is retried too. A list names the
+            exception classes to retry. The default is False.
+        retry_delay (float): the seconds before a retry after an exception. The default is 1.
+        retry_delay_max (float): the seconds up to which that pause grows with further retries. By default, the pause is
+            constant.
+        time_limit (float): the seconds for which each attempt may run. By default, there is no limit.
+        max_calls (int): the number of tasks after which the worker exits, which frees any memory that they have leaked.
+            0 means no limit. The default is 0, or 1 for a task with GPUs. ``.options`` cannot change it.
+        portable (bool): whether the result is stored in a form that Go and TypeScript can read. The default is False.
+        _generator_backpressure_num_objects (int): the number of items by which a generator may be ahead of its reader.
+            By default, only the job's room for stream items limits it.
+        max_restarts (int): how often the actor is restarted after its process has died. -1 means no limit. The default
+            is 0.
+        max_task_retries (int): how often a call is retried after the actor's process has died. -1 means no limit. The
+            default is 0, so a call runs at most once.
+        max_concurrency (int): the number of calls that run at the same time. The default is 1, or 1000 if the class has
+            an ``async def`` method.
+        concurrency_groups (dict): further groups of calls, each with its own limit, such as ``{"io": 2}``. `method`
+            puts a method into a group. The default is none. ``.options`` cannot change it.
+        allow_out_of_order_execution (bool): whether the calls of one caller may start in another order. The default is
+            False, but an actor that is async or has a ``max_concurrency`` above 1 always allows it.
+        max_pending_calls (int): the number of unfinished calls above which ``.remote`` raises
+            PendingCallsLimitExceeded. The default is -1, which means no limit.
+        lifetime (str): ``"detached"`` lets the actor outlive its job and its handles, until it is killed. The default
+            is ``"non_detached"``.
+        namespace (str): the namespace of the actor's name. The default is the job's namespace.
+        get_if_exists (bool): whether ``.remote`` returns the existing actor of that name, instead of raising
+            ValueError. The default is False.
+        replace (bool): whether the existing actor of that name continues with this class, from its last checkpoint. The
+            default is False.
+        durable (bool): whether a call is answered only after its checkpoint is committed. The default is False.
 
     Raises:
         TypeError: the argument is neither a function nor a class, or an option has the wrong type.
         ValueError: an option is unknown, or its value is invalid.
+
+    Examples:
+        A function becomes a task:
+
+        >>> import mobula
+        >>> @mobula.remote
+        ... def square(x):
+        ...     return x * x
+        >>> mobula.get(square.remote(3))
+        9
+
+        Options go into the decorator:
+
+        >>> @mobula.remote(num_returns=2, retry_exceptions=[ConnectionError])
+        ... def divide(a, b):
+        ...     return a // b, a % b
+        >>> quotient, remainder = divide.remote(7, 2)
+        >>> mobula.get(remainder)
+        1
+
+        A class becomes an actor:
+
+        >>> @mobula.remote(max_restarts=3)
+        ... class Counter:
+        ...     def __init__(self, start=0):
+        ...         self.value = start
+        ...
+        ...     def add(self, n):
+        ...         self.value += n
+        ...         return self.value
+        >>> counter = Counter.remote(10)
+        >>> mobula.get(counter.add.remote(5))
+        15
     """
     if len(args) == 1 and not options and callable(args[0]):
         return _make(args[0], {})

@@ -92,6 +92,15 @@ class RemoteFunction(Generic[P, R_co]):
 
         Arguments that are refs are replaced by their values before the call runs. Raises TypeError if the arguments do
         not match the signature or cannot be serialized.
+
+        Examples:
+            >>> import mobula
+            >>> @mobula.remote
+            ... def square(x):
+            ...     return x * x
+            >>> nine = square.remote(3)
+            >>> mobula.get(square.remote(nine))
+            81
         """
         call = self._call
         if call is None or call.session is not process.session:
@@ -117,7 +126,25 @@ class RemoteFunction(Generic[P, R_co]):
         return f.remote(*(args or ()), **(kwargs or {}))
 
     def options(self, **options: Any) -> RemoteFunction[P, R_co]:
-        """Returns a copy of this function with other options. Raises ValueError or TypeError for invalid options."""
+        """Returns a copy of this function with other options.
+
+        Args:
+            **options: the options of `mobula.remote` for functions, except ``max_calls``. An option that you leave out
+                keeps its value.
+
+        Raises:
+            ValueError: an option is unknown, or its value is invalid.
+            TypeError: an option has the wrong type.
+
+        Examples:
+            >>> import mobula
+            >>> @mobula.remote
+            ... def square(x):
+            ...     return x * x
+            >>> once = square.options(max_retries=0, name="square once")
+            >>> mobula.get(once.remote(3))
+            9
+        """
         base = {k: v for k, v in self._options.items() if k != "max_calls"}
         merged = base | without_booleans(options)
         check_task(merged, in_options=True, is_generator=self._is_generator)

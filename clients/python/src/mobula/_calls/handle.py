@@ -175,7 +175,27 @@ class ActorMethod:
     def options(self, **options: Unpack[typed.AnyMethodCallOptions]) -> ActorMethod:
         """Returns a copy of this method with other options for its calls.
 
-        Raises ValueError or TypeError for invalid options.
+        Args:
+            **options: the options of `mobula.method`, and also ``name`` and ``_labels`` for listings. An option that
+                you leave out keeps its value.
+
+        Raises:
+            ValueError: an option is unknown, or its value is invalid.
+            TypeError: an option has the wrong type.
+
+        Examples:
+            >>> import mobula
+            >>> @mobula.remote
+            ... class Counter:
+            ...     def __init__(self, start=0):
+            ...         self.value = start
+            ...
+            ...     def add(self, n):
+            ...         self.value += n
+            ...         return self.value
+            >>> counter = Counter.remote()
+            >>> mobula.get(counter.add.options(name="first add", max_task_retries=2).remote(1))
+            1
         """
         # Any method in another language may be a generator.
         yields = self._method.is_generator or isinstance(self._handle._mobula_class, CrossLanguageClass)
@@ -290,7 +310,29 @@ def limited(handle: ActorHandle[Any], call: Call, args: tuple[Any, ...], kwargs:
 
 
 def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:
-    """Returns a handle of the live actor with that name. Raises ValueError when there is none."""
+    """Returns a handle of the live actor with a name.
+
+    Args:
+        name: the name that the actor was given with the option ``name``.
+        namespace: the namespace of that name. The default is the job's namespace.
+
+    Raises:
+        ValueError: no live actor has that name.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... class Counter:
+        ...     def __init__(self, start=0):
+        ...         self.value = start
+        ...
+        ...     def add(self, n):
+        ...         self.value += n
+        ...         return self.value
+        >>> counter = Counter.options(name="hits").remote(10)
+        >>> mobula.get(mobula.get_actor("hits").add.remote(1))
+        11
+    """
     return look_up(name, namespace)[0]
 
 

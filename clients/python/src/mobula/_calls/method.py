@@ -71,10 +71,47 @@ def method(*, num_returns: int | str, **options: Unpack[typed.MethodOptions]) ->
 def method(*args: Any, **kwargs: Any) -> Any:
     """Sets options of an actor's method: ``@method(num_returns=2)``, or ``@method`` alone.
 
-    Options: num_returns, concurrency_group, max_task_retries, retry_exceptions, retry_delay, retry_delay_max,
-    _generator_backpressure_num_objects, enable_task_events.
+    Every method of an actor can be called remotely without this decorator. Use it to set options, or alone in a
+    subclass of `Actor`, so that type checkers check the calls.
 
-    Raises AssertionError for an unknown option, and ValueError or TypeError for an invalid value.
+    Args:
+        *args: the method, if the decorator has no options.
+        **kwargs: the options below.
+
+    Keyword Args:
+        num_returns (int | str): the number of results, each of which gets its own ref. For a generator, ``"streaming"``
+            returns a stream, and ``"dynamic"`` returns one ref to all refs of the items. The default is 1, or
+            ``"streaming"`` for a generator.
+        concurrency_group (str): the group, from the actor's ``concurrency_groups``, in which the call runs. By default,
+            the call counts against ``max_concurrency``.
+        max_task_retries (int): how often a call is retried after the actor's process has died, or after an exception
+            that ``retry_exceptions`` allows. -1 means no limit. The default is the actor's option.
+        retry_exceptions (bool | list): whether a call that raises an exception is retried too. A list names the
+            exception classes to retry. The default is False.
+        retry_delay (float): the seconds before a retry after an exception. The default is 1.
+        retry_delay_max (float): the seconds up to which that pause grows with further retries. By default, the pause is
+            constant.
+        portable (bool): whether the result is stored in a form that Go and TypeScript can read. The default is False.
+        _generator_backpressure_num_objects (int): the number of items by which a generator may be ahead of its reader.
+            By default, only the job's room for stream items limits it.
+        enable_task_events (bool): whether the call is kept in the history of finished tasks. The default is True.
+
+    Raises:
+        AssertionError: an option is unknown.
+        ValueError: an option has an invalid value.
+        TypeError: an option has the wrong type.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... class Splitter:
+        ...     @mobula.method(num_returns=2)
+        ...     def split(self, text):
+        ...         return text.split("=")
+        >>> splitter = Splitter.remote()
+        >>> key, value = splitter.split.remote("zone=b")
+        >>> mobula.get(value)
+        'b'
     """
 
     def annotate(function: Callable[..., Any]) -> Callable[..., Any]:

@@ -97,19 +97,33 @@ def placement_group(
 ) -> PlacementGroup:
     """Reserves bundles of resources atomically.
 
-    It returns immediately, and ``PlacementGroup.ready`` reports when they are reserved.
+    It returns immediately, and ``PlacementGroup.ready`` reports when they are reserved. To run work in the group, give
+    it a `PlacementGroupSchedulingStrategy`.
 
     Args:
-        bundles: the resources of each bundle, as quantities by name: ``[{"CPU": 1}, {"CPU": 1, "GPU": 1}]``.
-        strategy: how the bundles are placed on nodes: PACK (the default), SPREAD, STRICT_PACK or STRICT_SPREAD.
-        name: a name within the namespace, for ``get_placement_group``.
-        lifetime: ``"detached"`` for a group that outlives its job.
-        bundle_label_selector: for each bundle, the conditions on the labels of its node:
-            ``[{"zone": "a"}, {}]``. The resources ``node:ADDRESS`` and ``node:__internal_head__`` in a bundle choose
-            its node too.
+        bundles: the resources of each bundle, as quantities by name: ``[{"CPU": 1}, {"CPU": 1, "GPU": 1}]``. Each
+            bundle must fit on one node.
+        strategy: how the bundles are placed. ``"PACK"``, the default, uses few nodes, and ``"STRICT_PACK"`` uses one.
+            ``"SPREAD"`` prefers a different node for each bundle, and ``"STRICT_SPREAD"`` requires that.
+        name: a name within the namespace, for ``get_placement_group``. By default, the group has no name.
+        lifetime: ``"detached"`` for a group that outlives its job. By default, the group is removed when its job ends.
+        bundle_label_selector: for each bundle, the conditions on the labels of its node: ``[{"zone": "a"}, {}]``. The
+            resources ``node:ADDRESS`` and ``node:__internal_head__`` in a bundle choose its node too. By default, any
+            node will do.
         topology_strategy: not supported. It must be None.
 
-    Raises ``ValueError`` for an invalid argument, and ``RaySystemError`` if the name is taken.
+    Raises:
+        ValueError: an argument is invalid.
+        RaySystemError: the name is taken.
+
+    Examples:
+        >>> from mobula.util import placement_group, remove_placement_group
+        >>> group = placement_group([{"CPU": 0.5}, {"CPU": 0.5}], strategy="STRICT_PACK")
+        >>> group.wait(timeout_seconds=60)
+        True
+        >>> group.bundle_count
+        2
+        >>> remove_placement_group(group)
     """
     if _soft_target_node_id is not None or topology_strategy:
         raise ValueError("_soft_target_node_id and topology_strategy are not supported by this version of Mobula")

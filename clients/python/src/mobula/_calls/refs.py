@@ -35,6 +35,25 @@ class ObjectRef(Ref, Generic[T_co]):
     The value, or the task's error, exists while any ref to it exists. ``get`` waits for the value, and ``await`` waits
     for it in asyncio. A ref that is an argument of a call is replaced by its value before the call runs. A ref inside
     an argument stays a ref.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... def square(x):
+        ...     return x * x
+        >>> ref = square.remote(3)
+        >>> mobula.get(square.remote(ref))
+        81
+
+        A ref also works with asyncio and with ``concurrent.futures``:
+
+        >>> import asyncio
+        >>> async def main():
+        ...     return await ref
+        >>> asyncio.run(main())
+        9
+        >>> ref.future().result()
+        9
     """
 
     __slots__ = ()

@@ -21,12 +21,28 @@ class PlacementGroupBase:
 
 
 class PlacementGroupSchedulingStrategy:
-    """Runs in a bundle of a placement group.
+    """Runs work in a bundle of a placement group. Pass it as the option ``scheduling_strategy``.
 
     Args:
         placement_group: the group, or None for no group.
-        placement_group_bundle_index: the index of the bundle, or -1 for any bundle with free resources.
-        placement_group_capture_child_tasks: whether the tasks and actors that the task submits also run in the group.
+        placement_group_bundle_index: the index of the bundle. The default is -1, which means any bundle with free
+            resources.
+        placement_group_capture_child_tasks: whether the tasks and actors that the work submits also run in the group.
+            By default, they do not.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula.util import placement_group, remove_placement_group
+        >>> from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
+        >>> @mobula.remote
+        ... def in_group():
+        ...     return mobula.util.get_current_placement_group() is not None
+        >>> group = placement_group([{"CPU": 1}])
+        >>> bundle = PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=0)
+        >>> mobula.get(in_group.options(scheduling_strategy=bundle).remote())
+        True
+        >>> remove_placement_group(group)
+        >>> mobula.shutdown()
     """
 
     def __init__(
@@ -41,9 +57,26 @@ class PlacementGroupSchedulingStrategy:
 
 
 class NodeAffinitySchedulingStrategy:
-    """Runs on the node with the given hexadecimal id.
+    """Runs work on one particular node. Pass it as the option ``scheduling_strategy``.
 
-    With ``soft``, falls back to another node if that node cannot run the work.
+    Args:
+        node_id: the node's id in hexadecimal, as ``nodes()`` and ``get_runtime_context().get_node_id()`` return it.
+        soft: whether the work runs on another node if that node is gone or can never run it. With False, the work then
+            fails with TaskUnschedulableError or ActorUnschedulableError.
+        _spill_on_unavailable: has no effect.
+        _fail_on_unavailable: not supported. With True, the call raises ValueError.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy
+        >>> @mobula.remote
+        ... def node_id():
+        ...     return mobula.get_runtime_context().get_node_id()
+        >>> with mobula.init():
+        ...     here = mobula.get_runtime_context().get_node_id()
+        ...     strategy = NodeAffinitySchedulingStrategy(here, soft=False)
+        ...     mobula.get(node_id.options(scheduling_strategy=strategy).remote()) == here
+        True
     """
 
     def __init__(
@@ -125,9 +158,23 @@ class DoesNotExist(_Condition):
 
 
 class NodeLabelSchedulingStrategy:
-    """Runs on a node whose labels meet the ``hard`` conditions.
+    """Runs work on a node whose labels meet conditions. Pass it as the option ``scheduling_strategy``.
 
-    Prefers nodes that also meet the ``soft`` conditions.
+    Args:
+        hard: the conditions that the node must meet, by the names of labels. Each is an `In`, a `NotIn`, an `Exists` or
+            a `DoesNotExist`. The dict may be empty if ``soft`` is not.
+        soft: further conditions. A node that meets them too is preferred. The default is none.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula.util.scheduling_strategies import DoesNotExist, In, NodeLabelSchedulingStrategy
+        >>> @mobula.remote
+        ... def zone():
+        ...     return mobula.get_runtime_context().get_node_labels()["zone"]
+        >>> strategy = NodeLabelSchedulingStrategy({"zone": In("a", "b")}, soft={"spot": DoesNotExist()})
+        >>> with mobula.init("local", labels={"zone": "a"}):
+        ...     mobula.get(zone.options(scheduling_strategy=strategy).remote())
+        'a'
     """
 
     def __init__(self, hard: Mapping[str, Any], *, soft: Mapping[str, Any] | None = None) -> None:
@@ -155,3 +202,4 @@ SchedulingStrategyT = (
     | NodeLabelSchedulingStrategy
     | None
 )
+"""The values of the option ``scheduling_strategy``."""

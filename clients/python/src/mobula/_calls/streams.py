@@ -45,6 +45,15 @@ class ObjectRefGenerator(Generic[T_co]):
 
     If you leave a loop over the stream and then drop the stream, the task finishes at its next item, unless you have
     called ``completed``.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... def count(n):
+        ...     yield from range(n)
+        >>> stream = count.remote(3)
+        >>> [mobula.get(ref) for ref in stream]
+        [0, 1, 2]
     """
 
     __slots__ = ("__weakref__", "_awaited", "_ended", "_looped", "_made", "_ref", "_stream", "_taken")

@@ -174,7 +174,25 @@ class RemoteFunction(Submits[P, ObjectRef[R_co]], Generic[P, R_co]):
     @overload
     def options(self, *, num_returns: int | str, **options: Unpack[TaskOptions]) -> RemoteTask[P, Any]: ...
     def options(self, **options: Any) -> Any:
-        """Returns a copy of this function with other options. Raises ValueError or TypeError for invalid options."""
+        """Returns a copy of this function with other options.
+
+        Args:
+            **options: the options of `mobula.remote` for functions, except ``max_calls``. An option that you leave out
+                keeps its value.
+
+        Raises:
+            ValueError: an option is unknown, or its value is invalid.
+            TypeError: an option has the wrong type.
+
+        Examples:
+            >>> import mobula
+            >>> @mobula.remote
+            ... def square(x):
+            ...     return x * x
+            >>> once = square.options(max_retries=0, name="square once")
+            >>> mobula.get(once.remote(3))
+            9
+        """
         raise NotImplementedError
 
 
@@ -332,10 +350,41 @@ class ReturnsMethodDecorator(Protocol[Out_co]):
 Dynamic: TypeAlias = ObjectRef[DynamicObjectRefGenerator]
 Refs: TypeAlias = list[ObjectRef[Any]]
 RetryExceptions: TypeAlias = bool | list[type[Exception]] | tuple[type[Exception], ...] | None
+"""The values of ``retry_exceptions``: whether all exceptions are retried, or the classes that are."""
 
 
 class Options(TypedDict, total=False):
-    """Options of tasks and of actors. docs/python/tasks.md and actors.md describe them."""
+    """The options that both tasks and actors take, in ``remote`` and in ``.options``.
+
+    Attributes:
+        num_cpus: the CPUs to reserve, which may be a fraction. The default is 1 for a task. By default, an actor needs
+            1 to be placed, and 0 while it lives.
+        num_gpus: the GPUs to reserve, as a whole number or a fraction below 1. The default is 0.
+        memory: the bytes of memory to reserve. The reservation is not enforced. The default is 0.
+        memory_limit: the bytes of memory above which the worker is killed, at least 32 MiB. By default, there is no
+            limit.
+        resources: the custom resources to reserve, such as ``{"disk": 0.5}``. The default is none.
+        accelerator_type: the type of accelerator that the node must have. By default, any node will do.
+        label_selector: conditions on the labels of the node, such as ``{"zone": "a"}``. A condition may also be
+            ``"!a"``, ``"in(a,b)"`` or ``"!in(a,b)"``. By default, any node will do.
+        fallback_strategy: alternatives to ``label_selector`` that are tried in order, such as ``[{"label_selector":
+            {"zone": "b"}}]``. The default is none.
+        scheduling_strategy: where the work may run. It is ``"DEFAULT"``, which is the default, ``"SPREAD"``, or a
+            strategy from `mobula.util.scheduling_strategies`.
+        priority: the priority among the waiting work of the same job, from -9 to 9. A higher priority starts first. The
+            default is 0.
+        runtime_env: the variables and packages of the worker, such as ``{"env_vars": {"STAGE": "test"}}``. The default
+            is the runtime environment of the caller.
+        name: for a task, its name in listings, which by default is the function's name. For an actor, the name by which
+            `get_actor` finds it. By default, an actor has no name.
+        enable_task_events: whether the work is kept in the history of finished tasks. The default is True.
+        _labels: labels of the work itself, for listings and queries. The default is none.
+        placement_group: an older way to choose a placement group. Use ``scheduling_strategy`` instead.
+        placement_group_bundle_index: the bundle of that group. The default is -1, which means any bundle.
+        placement_group_capture_child_tasks: whether the work that this work submits also runs in that group. The
+            default is False.
+        object_store_memory: a deprecated option of Ray. It reserves nothing, and a task refuses it.
+    """
 
     accelerator_type: str | None
     enable_task_events: bool
@@ -358,7 +407,26 @@ class Options(TypedDict, total=False):
 
 
 class TaskOptions(Options, total=False):
-    """Options of tasks, except ``num_returns``, which determines the type of a call's result."""
+    """The options of tasks, in addition to `Options`.
+
+    ``num_returns`` is not among them, because it determines the type of a call's result.
+
+    Attributes:
+        max_retries: how often the task is retried after a crash, a lost node, or an exception that ``retry_exceptions``
+            allows. -1 means no limit. The default is 3.
+        retry_exceptions: whether a call that raises an exception is retried too. A list names the exception classes to
+            retry. The default is False.
+        retry_delay: the seconds before a retry after an exception. The default is 1.
+        retry_delay_max: the seconds up to which that pause grows with further retries. By default, the pause is
+            constant.
+        time_limit: the seconds for which each attempt may run. By default, there is no limit.
+        max_calls: the number of tasks after which the worker exits, which frees any memory that they have leaked. 0
+            means no limit. The default is 0, or 1 for a task with GPUs. ``.options`` cannot change it.
+        portable: whether the result is stored in a form that Go and TypeScript can read. The default is False.
+        _generator_backpressure_num_objects: the number of items by which a generator may be ahead of its reader. By
+            default, only the job's room for stream items limits it.
+        _num_objects_per_yield: accepted for compatibility with Ray. It can only be 1.
+    """
 
     max_calls: int
     max_retries: int | None
@@ -372,13 +440,43 @@ class TaskOptions(Options, total=False):
 
 
 class AnyTaskOptions(TaskOptions, total=False):
-    """Options of tasks."""
+    """All options of tasks: those of `TaskOptions`, and ``num_returns``.
+
+    Attributes:
+        num_returns: the number of results, each of which gets its own ref. For a generator, ``"streaming"`` returns a
+            stream, and ``"dynamic"`` returns one ref to all refs of the items. The default is 1, or ``"streaming"`` for
+            a generator.
+    """
 
     num_returns: int | str | None
 
 
 class ActorOptions(Options, total=False):
-    """Options of actors."""
+    """The options of actors, in addition to `Options`.
+
+    Attributes:
+        max_restarts: how often the actor is restarted after its process has died. -1 means no limit. The default is 0.
+        max_task_retries: how often a call is retried after the actor's process has died. -1 means no limit. The default
+            is 0, so a call runs at most once.
+        max_concurrency: the number of calls that run at the same time. The default is 1, or 1000 if the class has an
+            ``async def`` method.
+        concurrency_groups: further groups of calls, each with its own limit, such as ``{"io": 2}``. `method` puts a
+            method into a group. The default is none. ``.options`` cannot change it.
+        allow_out_of_order_execution: whether the calls of one caller may start in another order. The default is False,
+            but an actor that is async or has a ``max_concurrency`` above 1 always allows it.
+        max_pending_calls: the number of unfinished calls above which ``.remote`` raises PendingCallsLimitExceeded. The
+            default is -1, which means no limit.
+        lifetime: ``"detached"`` lets the actor outlive its job and its handles, until it is killed. The default is
+            ``"non_detached"``.
+        namespace: the namespace of the actor's name. The default is the job's namespace.
+        get_if_exists: whether ``.remote`` returns the existing actor of that name, instead of raising ValueError. The
+            default is False.
+        replace: whether the existing actor of that name continues with this class, from its last checkpoint. The
+            default is False.
+        durable: whether a call is answered only after its checkpoint is committed. The default is False.
+        enable_tensor_transport: accepted for compatibility with Ray. It can only be False.
+        _actor_generator_backpressure_num_objects: accepted for compatibility with Ray. It can only be -1.
+    """
 
     allow_out_of_order_execution: bool | None
     concurrency_groups: dict[str, int] | list[dict[str, Any]] | None
@@ -396,7 +494,25 @@ class ActorOptions(Options, total=False):
 
 
 class MethodOptions(TypedDict, total=False):
-    """Options of methods, except ``num_returns``."""
+    """The options of a method, in the decorator ``method``, except ``num_returns``.
+
+    Attributes:
+        concurrency_group: the group, from the actor's ``concurrency_groups``, in which the call runs. By default, the
+            call counts against ``max_concurrency``.
+        max_task_retries: how often a call is retried after the actor's process has died, or after an exception that
+            ``retry_exceptions`` allows. -1 means no limit. The default is the actor's option.
+        retry_exceptions: whether a call that raises an exception is retried too. A list names the exception classes to
+            retry. The default is False.
+        retry_delay: the seconds before a retry after an exception. The default is 1.
+        retry_delay_max: the seconds up to which that pause grows with further retries. By default, the pause is
+            constant.
+        portable: whether the result is stored in a form that Go and TypeScript can read. The default is False.
+        _generator_backpressure_num_objects: the number of items by which a generator may be ahead of its reader. By
+            default, only the job's room for stream items limits it.
+        enable_task_events: whether the call is kept in the history of finished tasks. The default is True.
+        tensor_transport: accepted for compatibility with Ray. It can only be ``"object_store"``.
+        _num_objects_per_yield: accepted for compatibility with Ray. It can only be 1.
+    """
 
     concurrency_group: str | None
     enable_task_events: bool | None
@@ -411,13 +527,24 @@ class MethodOptions(TypedDict, total=False):
 
 
 class MethodCallOptions(MethodOptions, total=False):
-    """Options of one call of a method, except ``num_returns``."""
+    """The options of one call of a method, in addition to `MethodOptions`.
+
+    Attributes:
+        name: the call's name in listings. The default is the method's name.
+        _labels: labels of the work itself, for listings and queries. The default is none.
+    """
 
     name: str | None
     _labels: dict[str, str] | None
 
 
 class AnyMethodCallOptions(MethodCallOptions, total=False):
-    """Options of one call of a method."""
+    """All options of one call of a method: those of `MethodCallOptions`, and ``num_returns``.
+
+    Attributes:
+        num_returns: the number of results, each of which gets its own ref. For a generator, ``"streaming"`` returns a
+            stream, and ``"dynamic"`` returns one ref to all refs of the items. The default is 1, or ``"streaming"`` for
+            a generator.
+    """
 
     num_returns: int | str | None

@@ -30,7 +30,18 @@ def _require_init(name: str, error: type[Exception] = RaySystemError) -> None:
 
 
 def cluster_resources() -> dict[str, float]:
-    """Returns the resources of all nodes together, by name. ``memory`` and ``object_store_memory`` are in bytes."""
+    """Returns the resources of all nodes together, by name. ``memory`` and ``object_store_memory`` are in bytes.
+
+    Raises:
+        RaySystemError: the program has not connected to a node.
+
+    Examples:
+        >>> import mobula
+        >>> with mobula.init("local", num_cpus=4, resources={"disk": 1}):
+        ...     total = mobula.cluster_resources()
+        >>> total["CPU"], total["disk"]
+        (4.0, 1.0)
+    """
     _require_init("cluster_resources")
     return _sum(_resources_of(n, "total") for n in _list_nodes() if _takes_work(n))
 
@@ -40,6 +51,17 @@ def available_resources() -> dict[str, float]:
 
     Each node is asked. A node that does not answer within three seconds counts with its last heartbeat, and without
     free store memory.
+
+    Raises:
+        RaySystemError: the program has not connected to a node.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula.util import placement_group
+        >>> with mobula.init("local", num_cpus=4):
+        ...     reserved = placement_group([{"CPU": 1}]).wait()
+        ...     mobula.available_resources()["CPU"]
+        3.0
     """
     _require_init("available_resources")
     return _sum(_resources_of(n, "free") for n in _list_nodes(current=True) if _takes_work(n))
@@ -174,7 +196,22 @@ def own_address() -> str:
 
 
 def nodes() -> list[dict[str, Any]]:
-    """Returns a description of each node, including dead nodes."""
+    """Returns a description of each node, including dead nodes.
+
+    Each description is a dict with Ray's keys. ``NodeID`` is the id in hexadecimal, and ``Alive`` says whether the node
+    runs. ``NodeManagerAddress`` and ``NodeManagerHostname`` name its machine. ``Resources`` has its total resources,
+    and ``Labels`` has its labels.
+
+    Raises:
+        RaySystemError: the program has not connected to a node.
+
+    Examples:
+        >>> import mobula
+        >>> with mobula.init("local", num_cpus=4, labels={"zone": "a"}):
+        ...     (node,) = mobula.nodes()
+        >>> node["Alive"], node["Resources"]["CPU"], node["Labels"]["zone"]
+        (True, 4.0, 'a')
+    """
     from mobula._program.metrics import metrics_port
 
     _require_init("nodes")
@@ -226,10 +263,27 @@ def total_resources_per_node() -> dict[str, dict[str, float]]:
 def timeline(filename: str | None = None) -> list[dict[str, Any]] | None:
     """Returns the recently finished tasks as events for Chrome's trace viewer, or writes them to a JSON file.
 
-    Each task is a bar
-    (``"ph": "X"``) in the row of its worker. Its start ``ts`` and its duration ``dur`` are in microseconds, and
-    ``args`` has its ids, state and attempt. Each node remembers its last 10,000 finished tasks. Times are converted to
-    the clock of this program's node, with an error of less than one round trip between the nodes.
+    Each task is a bar (``"ph": "X"``) in the row of its worker. Its start ``ts`` and its duration ``dur`` are in
+    microseconds, and ``args`` has its ids, state and attempt. Each node remembers its last 10,000 finished tasks. Times
+    are converted to the clock of this program's node, with an error of less than one round trip between the nodes.
+
+    Args:
+        filename: the file to write. By default, the events are returned instead.
+
+    Raises:
+        RuntimeError: the program has not connected to a node.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... def square(x):
+        ...     return x * x
+        >>> with mobula.init("local"):
+        ...     squares = mobula.get([square.remote(x) for x in range(3)])
+        ...     events = mobula.timeline()
+        ...     mobula.timeline("timeline.json")
+        >>> [event["cat"] for event in events if event["ph"] == "X"]
+        ['task::square', 'task::square', 'task::square']
     """
     from mobula._gen import state_pb2, task_pb2
     from mobula._program.state import LIMIT_MAX, SCAN_MAX, Listing

@@ -243,7 +243,21 @@ _runtime_context = RuntimeContext()
 
 
 def get_runtime_context() -> RuntimeContext:
-    """Returns a description of the driver, task or actor in which the caller runs."""
+    """Returns a description of the driver, task or actor in which the caller runs.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote(num_cpus=0.5)
+        ... def resources():
+        ...     return mobula.get_runtime_context().get_assigned_resources()
+        >>> mobula.get(resources.remote())
+        {'CPU': 0.5}
+
+        The driver is not a task:
+
+        >>> print(mobula.get_runtime_context().get_task_id())
+        None
+    """
     session()
     return _runtime_context
 

@@ -25,6 +25,29 @@ class ActorPool:
 
     If an actor dies, its current call raises ``ActorDiedError``, and the actor leaves the pool. If all actors have
     died, every remaining value raises that error, until ``push`` adds another actor.
+
+    Args:
+        actors: the handles of the actors.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula.util import ActorPool
+        >>> @mobula.remote
+        ... class Model:
+        ...     def predict(self, x):
+        ...         return 2 * x
+        >>> pool = ActorPool([Model.remote(), Model.remote()])
+        >>> list(pool.map(lambda model, x: model.predict.remote(x), [1, 2, 3]))
+        [2, 4, 6]
+
+        If the values arrive one at a time, submit each, and take the results later:
+
+        >>> for x in (10, 20):
+        ...     pool.submit(lambda model, x: model.predict.remote(x), x)
+        >>> while pool.has_next():
+        ...     print(pool.get_next())
+        20
+        40
     """
 
     def __init__(self, actors: Iterable[Any]) -> None:
@@ -42,6 +65,10 @@ class ActorPool:
 
         It first waits for earlier submissions, and discards their results. If a call has failed, its exception is
         raised in place of its result.
+
+        Args:
+            fn: a function that takes an actor and a value, makes one remote call, and returns its ref.
+            values: the inputs, one for each call.
         """
         self._drop_results()
         for value in values:
@@ -69,6 +96,10 @@ class ActorPool:
         """Makes the call ``fn(actor, value)`` now, or as soon as an actor is free.
 
         The pool notices that an actor is free when a result is taken.
+
+        Args:
+            fn: a function that takes an actor and a value, makes one remote call, and returns its ref.
+            value: the input of the call.
         """
         if not self._idle:
             self._waiting.append((fn, value))
@@ -91,8 +122,14 @@ class ActorPool:
     def get_next(self, timeout: float | None = None, ignore_if_timedout: bool = False) -> Any:
         """Returns the next result in the order of submission, or raises the exception of that call.
 
-        Raises ``StopIteration`` if no result is pending, and ``TimeoutError`` if it is not ready within ``timeout``
-        seconds. After a timeout, you can wait for the same result again, unless ``ignore_if_timedout`` has skipped it.
+        Args:
+            timeout: the most seconds to wait. By default, there is no limit.
+            ignore_if_timedout: whether the result is skipped after a timeout. The default is False, so you can wait for
+                the same result again.
+
+        Raises:
+            StopIteration: no result is pending.
+            TimeoutError: the result was not ready in time.
         """
         if not self.has_next():
             raise StopIteration("No more results to get")

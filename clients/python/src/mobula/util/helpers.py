@@ -19,6 +19,14 @@ def as_completed(
     It waits for ``chunk_size`` refs at a time, so 1 yields each value as early as possible. If a task has failed, its
     exception is raised in place of its value. ``kwargs`` are passed to ``wait``. With a ``timeout`` in seconds, a chunk
     may be smaller.
+
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... def square(x):
+        ...     return x * x
+        >>> sorted(mobula.util.as_completed([square.remote(x) for x in range(4)]))
+        [0, 1, 4, 9]
     """
     if chunk_size < 1:
         raise ValueError(f"`chunk_size` must be >= 1, not {chunk_size}")
@@ -40,11 +48,21 @@ def map_unordered(
 ) -> Iterator[Any]:
     """Calls a remote function for every item, and yields the values as they become ready.
 
-    With ``yield_obj_refs``, it yields their refs.
+    Args:
+        fn: a remote function of one argument.
+        items: the inputs, which may be infinite.
+        backpressure_size: the most calls that are pending. None means no limit. The default is 100.
+        chunk_size: the number of results that are fetched at a time. The default is 10.
+        yield_obj_refs: whether to yield the refs instead of their values. The default is False.
+        **kwargs: further arguments of `as_completed`.
 
-    At most
-    ``backpressure_size`` calls are pending, so ``items`` may be infinite. None means no limit. ``chunk_size`` and
-    ``kwargs`` are passed to ``as_completed``.
+    Examples:
+        >>> import mobula
+        >>> @mobula.remote
+        ... def square(x):
+        ...     return x * x
+        >>> sum(mobula.util.map_unordered(square, range(1000), backpressure_size=20))
+        332833500
     """
     if chunk_size < 1:
         raise ValueError(f"`chunk_size` must be >= 1, not {chunk_size}")

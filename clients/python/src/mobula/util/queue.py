@@ -49,8 +49,20 @@ class Queue:
     abandoned ``put`` adds no item, unless a reader has already taken that item.
 
     Args:
-        maxsize: the maximum number of items. 0 or less means no limit.
+        maxsize: the maximum number of items. 0 or less means no limit. The default is 0.
         actor_options: the options of the actor, such as ``{"num_cpus": 1, "name": "jobs"}``.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula.util.queue import Queue
+        >>> @mobula.remote
+        ... def produce(queue):
+        ...     for word in ("one", "two"):
+        ...         queue.put(word)
+        >>> queue = Queue(maxsize=10)
+        >>> done = produce.remote(queue)
+        >>> queue.get(), queue.get()
+        ('one', 'two')
     """
 
     def __init__(self, maxsize: int = 0, actor_options: dict[str, Any] | None = None) -> None:
@@ -88,7 +100,16 @@ class Queue:
         return full
 
     def put(self, item: Any, block: bool = True, timeout: float | None = None) -> None:
-        """Adds an item, waiting for room up to ``timeout`` seconds if ``block``. Raises ``Full``."""
+        """Adds an item.
+
+        Args:
+            item: the item.
+            block: whether to wait for room. The default is True.
+            timeout: the most seconds to wait. By default, there is no limit.
+
+        Raises:
+            Full: there is no room, and ``block`` is False or the timeout has passed.
+        """
         with _Call(self._open) as call:
             call.add(item, _limit(block, timeout))
             call.wait()
@@ -99,7 +120,23 @@ class Queue:
             await call.add(item, _limit(block, timeout))
 
     def get(self, block: bool = True, timeout: float | None = None) -> Any:
-        """Takes the oldest item, waiting for one up to ``timeout`` seconds if ``block``. Raises ``Empty``."""
+        """Takes the oldest item.
+
+        Args:
+            block: whether to wait for an item. The default is True.
+            timeout: the most seconds to wait. By default, there is no limit.
+
+        Raises:
+            Empty: there is no item, and ``block`` is False or the timeout has passed.
+
+        Examples:
+            >>> from mobula.util.queue import Empty, Queue
+            >>> try:
+            ...     Queue().get(timeout=0.1)
+            ... except Empty:
+            ...     print("nothing arrived")
+            nothing arrived
+        """
         limit = _limit(block, timeout)
         with _Call(self._open) as call:
             call.take(limit)
@@ -168,6 +205,13 @@ class Queue:
 
         It waits for the first item up to ``timeout`` seconds if ``block``, and never for further items. Raises
         ``Empty``.
+
+        Examples:
+            >>> from mobula.util.queue import Queue
+            >>> queue = Queue()
+            >>> queue.put_batch(range(5))
+            >>> queue.get_batch(3), queue.get_batch(3)
+            ([0, 1, 2], [3, 4])
         """
         limit, most = _limit(block, timeout), _count(max_items)
         with _Call(self._open) as call:

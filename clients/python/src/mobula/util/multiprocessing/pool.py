@@ -234,6 +234,16 @@ class Pool:
         context: has no effect.
         ray_address: address of the cluster, as for ``init``.
         ray_remote_args: options of the actors.
+
+    Examples:
+        >>> from mobula.util.multiprocessing import Pool
+        >>> with Pool() as pool:
+        ...     pool.map(lambda x: x * x, range(4))
+        ...     pool.starmap(pow, [(2, 3), (3, 2)])
+        ...     pool.apply_async(divmod, (7, 2)).get(timeout=60)
+        [0, 1, 4, 9]
+        [8, 9]
+        (3, 1)
     """
 
     def __init__(
@@ -321,7 +331,14 @@ class Pool:
         return AsyncResult(self, [batch], True, callback, error_callback)
 
     def map(self, func: Callable[[Any], Any], iterable: Iterable[Any], chunksize: int | None = None) -> list[Any]:
-        """Returns ``[func(x) for x in iterable]``, computed in batches of ``chunksize``."""
+        """Returns ``[func(x) for x in iterable]``, computed in batches of ``chunksize``.
+
+        Args:
+            func: a function of one argument. It may be a lambda or a closure.
+            iterable: the inputs.
+            chunksize: the number of calls in a batch. By default, the pool derives it from the numbers of inputs and
+                processes.
+        """
         self._check_running()
         return self._map(func, Values(list(iterable)), chunksize, copy=False).get()  # type: ignore[no-any-return]
 
@@ -379,6 +396,12 @@ class Pool:
         """Yields ``func(x)`` for each x in order, or the exception that the call raised.
 
         It reads the iterable as the processes need more work.
+
+        Examples:
+            >>> from mobula.util.multiprocessing import Pool
+            >>> with Pool() as pool:
+            ...     list(pool.imap(lambda x: 1 / x, [1, 2, 4]))
+            [1.0, 0.5, 0.25]
         """
         self._check_running()
         return IMapIterator(self, func, iterable, chunksize or 1, ordered=True)
