@@ -1,20 +1,28 @@
-"""The examples of docs/libraries/data-tables.md work."""
+"""The examples of docs/libraries/data-tables.md that need the libraries of table formats work."""
 
-import re
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
-
-PAGE = Path(__file__).resolve().parents[5] / "docs" / "libraries" / "data-tables.md"
-EXAMPLES = re.findall(r"^```python\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+from support import manual
 
 pytestmark = [pytest.mark.long(heavy=True), pytest.mark.usefixtures("binary")]
 
 
-@pytest.mark.parametrize("code", EXAMPLES, ids=range(len(EXAMPLES)))
-def test_example_works(code, tmp_path):
-    (tmp_path / "example.py").write_text(code)
-    done = subprocess.run([sys.executable, "example.py"], cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
+def marked_programs(page):
+    """Returns the programs whose blocks name this test."""
+    found = []
+    for block in manual.BLOCK.finditer(page.read_text()):
+        if block["mark"] == "tested":
+            assert manual.ROOT / block["name"] == Path(__file__).resolve()
+            if block["code"].startswith(("import ", "from ")):
+                found.append(manual.Program(f"{page.name}-{len(found)}", {}, []))
+            found[-1].blocks.append((block["code"], block["output"]))
+    assert found, f"{page} has no block for this test"
+    return found
+
+
+@pytest.mark.parametrize(
+    "program", marked_programs(manual.ROOT / "docs/libraries/data-tables.md"), ids=lambda program: program.place
+)
+def test_example_works(program, tmp_path):
+    manual.run(program, tmp_path)
