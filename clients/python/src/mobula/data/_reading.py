@@ -84,12 +84,23 @@ def read_parquet(
 ) -> Dataset:
     """Reads Parquet files.
 
-    ``columns`` selects columns, and ``filter`` selects rows. Without a ``schema``, the dataset has the columns of all
-    files. ``skip_paths`` names files to leave out, which need not exist. ``tensor_column_schema`` has the type and
-    shape for columns of raw array bytes.
+    Args:
+        paths: a file, a folder, a local pattern, a URI, or a list of those.
+        columns: the columns to read. The default is all columns.
+        filter: a condition of ``pyarrow.compute`` that selects rows. `Dataset.filter` with an expression skips data in
+            the same way.
+        schema: the columns and their types. By default, the dataset has the columns of all files.
+        skip_paths: files to leave out, which need not exist.
+        tensor_column_schema: the NumPy type and the shape for each column that has the raw bytes of arrays.
+        coerce_int96_timestamp_unit: the unit for the times that Spark and Hive store as INT96. The default is
+            nanoseconds, which cover the years 1678 to 2261. For other years, such as in 9999-12-31, give "us".
+        **options: the options of all readers of files, such as ``include_paths``. See `FileOptions`.
 
-    The times that Spark and Hive store as INT96 are read in nanoseconds, which hold the years 1678 to 2261. For other
-    years, such as in 9999-12-31, give ``coerce_int96_timestamp_unit="us"``.
+    Examples:
+        >>> from mobula import data
+        >>> data.from_items([{"item": "tea", "price": 3.5}]).write_parquet("goods")
+        >>> data.read_parquet("goods", columns=["price"]).take_all()
+        [{'price': 3.5}]
     """
     if (unit := coerce_int96_timestamp_unit) not in (None, "s", "ms", "us", "ns"):
         raise ValueError(f'coerce_int96_timestamp_unit must be "s", "ms", "us" or "ns", not {unit!r}')
@@ -121,15 +132,31 @@ def read_csv(
     infer_bytes: int | None = None,
     **options: Unpack[FileOptions],
 ) -> Dataset:
-    """Reads CSV files.
+    r"""Reads CSV files.
 
-    It detects the delimiter, title lines above the header and decimal commas, unless an option sets them.
+    It detects the delimiter, title lines above the header and decimal commas, unless an option sets them. A comma in
+    ``parse_options`` and a point in ``convert_options`` are Arrow's defaults, so they do not turn detection off. To do
+    that, pass ``delimiter=","`` or ``decimal_point="."``.
 
-    A comma in ``parse_options`` and a point in ``convert_options`` are Arrow's defaults, so they do not turn detection
-    off. To do that, pass ``delimiter=","`` or ``decimal_point="."``.
+    Args:
+        paths: a file, a folder, a local pattern, a URI, or a list of those.
+        delimiter: the character between cells. By default it is detected.
+        decimal_point: the character before the fraction of a number. By default it is detected.
+        encoding: the encoding of the files, such as "cp1252". By default, UTF-8 and UTF-16 are detected.
+        read_options: Arrow's options, for example with the names of the columns.
+        parse_options: Arrow's options, for example with the character for quotes.
+        convert_options: Arrow's options, for example with the types of the columns.
+        infer_bytes: by default, the first run reads all files once to infer the types that ``convert_options`` does not
+            give. With a number, it reads only about that many bytes, and a later value that needs another type is an
+            error.
+        **options: the options of all readers of files, such as ``include_paths``. See `FileOptions`.
 
-    The first run reads all files once to infer the types that ``convert_options`` does not give. With ``infer_bytes``,
-    it reads only about that many bytes, and a later value that needs another type is an error.
+    Examples:
+        >>> from pathlib import Path
+        >>> from mobula import data
+        >>> _ = Path("goods.csv").write_text("item;price\ntea;3,5\njam;4,25\n")
+        >>> data.read_csv("goods.csv").take_all()
+        [{'item': 'tea', 'price': 3.5}, {'item': 'jam', 'price': 4.25}]
     """
     check_count("infer_bytes", infer_bytes)
     for name, mark in ("delimiter", delimiter), ("decimal_point", decimal_point):
@@ -152,10 +179,23 @@ def read_json(
 ) -> Dataset:
     """Reads JSON objects as rows: one on each line, one after another, or in an array.
 
-    The layout is detected, so ``lines`` is not needed.
+    Args:
+        paths: a file, a folder, a local pattern, a URI, or a list of those.
+        lines: has no effect, because the layout is detected.
+        encoding: the encoding of the files, such as "cp1252". By default, UTF-8 and UTF-16 are detected.
+        read_options: Arrow's options for reading.
+        parse_options: Arrow's options for parsing, for example with an explicit schema.
+        infer_bytes: by default, the first run reads all files once to infer the schema, unless ``parse_options`` gives
+            all of it. With a number, it reads only about that many bytes, and a later value that needs another type is
+            an error.
+        **options: the options of all readers of files, such as ``include_paths``. See `FileOptions`.
 
-    The first run reads all files once to infer the schema, unless
-    ``parse_options`` gives all of it. ``infer_bytes`` is as in `read_csv`.
+    Examples:
+        >>> from pathlib import Path
+        >>> from mobula import data
+        >>> _ = Path("users.json").write_text('[{"name": "Ada", "age": 36}, {"name": "Bo"}]')
+        >>> data.read_json("users.json").take_all()
+        [{'name': 'Ada', 'age': 36}, {'name': 'Bo', 'age': None}]
     """
     check_count("infer_bytes", infer_bytes)
     files = Files(paths, options, ["json", "jsonl", "ndjson"], hive=True)
@@ -169,7 +209,21 @@ def read_json(
 def read_text(
     paths: Paths, *, encoding: str | None = None, drop_empty_lines: bool = True, **options: Unpack[FileOptions]
 ) -> Dataset:
-    """Reads lines into the column "text"."""
+    r"""Reads each line of text files as one row, into the column "text".
+
+    Args:
+        paths: a file, a folder, a local pattern, a URI, or a list of those.
+        encoding: the encoding of the files, such as "cp1252". By default, UTF-8 and UTF-16 are detected.
+        drop_empty_lines: by default, empty lines are left out. False keeps them.
+        **options: the options of all readers of files, such as ``include_paths``. See `FileOptions`.
+
+    Examples:
+        >>> from pathlib import Path
+        >>> from mobula import data
+        >>> _ = Path("poem.txt").write_text("first\n\nsecond\n")
+        >>> data.read_text("poem.txt").take_all()
+        [{'text': 'first'}, {'text': 'second'}]
+    """
     files = Files(paths, options)
     return _read_files(
         FileSource("ReadText", files, partial(text.read_lines, encoding, drop_empty_lines), column="text"),
@@ -182,9 +236,20 @@ def read_text(
 def read_images(
     paths: Paths, *, size: tuple[int, int] | None = None, mode: str | None = None, **options: Unpack[FileOptions]
 ) -> Dataset:
-    """Reads images into the column "image".
+    """Reads each image as one row, with an array of its pixels in the column "image".
 
-    They are resized to ``size`` (height, width) and converted to a ``mode`` of Pillow, such as "RGB".
+    Args:
+        paths: a file, a folder, a local pattern, a URI, or a list of those.
+        size: the height and the width to which the images are resized. By default they keep their sizes.
+        mode: a mode of Pillow to which the images are converted, such as "RGB".
+        **options: the options of all readers of files, such as ``include_paths``. See `FileOptions`.
+
+    Examples:
+        >>> from PIL import Image
+        >>> from mobula import data
+        >>> Image.new("L", (64, 48)).save("photo.png")
+        >>> data.read_images("photo.png", size=(24, 32), mode="RGB").take(1)[0]["image"].shape
+        (24, 32, 3)
     """
     if size is not None and (not isinstance(size, Sequence) or len(size) != 2 or min(size) < 1):
         raise ValueError(f"size must be a height and a width, not {size!r}")
@@ -199,7 +264,19 @@ def read_images(
 
 
 def read_binary_files(paths: Paths, **options: Unpack[FileOptions]) -> Dataset:
-    """Reads each file as one row, into the column "bytes"."""
+    """Reads each file as one row, into the column "bytes".
+
+    Args:
+        paths: a file, a folder, a local pattern, a URI, or a list of those.
+        **options: the options of all readers of files, such as ``include_paths``. See `FileOptions`.
+
+    Examples:
+        >>> from pathlib import Path
+        >>> from mobula import data
+        >>> _ = Path("message.bin").write_bytes(b"hello")
+        >>> data.read_binary_files("message.bin").take_all()
+        [{'bytes': b'hello'}]
+    """
     files = Files(paths, options)
     return _read_files(
         FileSource("ReadBinary", files, binary.read_bytes, column="bytes", rows_per_file=1), files, options
@@ -207,9 +284,20 @@ def read_binary_files(paths: Paths, **options: Unpack[FileOptions]) -> Dataset:
 
 
 def read_numpy(paths: Paths, *, allow_pickle: bool = False, **options: Unpack[FileOptions]) -> Dataset:
-    """Reads .npy files into the column "data".
+    """Reads the arrays of .npy files, along their first axis, into the column "data".
 
-    ``allow_pickle`` is for arrays of objects, and allows a file to run arbitrary code.
+    Args:
+        paths: a file, a folder, a local pattern, a URI, or a list of those.
+        allow_pickle: True is needed for arrays of objects, and allows a file to run arbitrary code. The default is
+            False.
+        **options: the options of all readers of files, such as ``include_paths``. See `FileOptions`.
+
+    Examples:
+        >>> import numpy as np
+        >>> from mobula import data
+        >>> np.save("points.npy", np.array([[1, 2], [3, 4]]))
+        >>> data.read_numpy("points.npy").take_all()
+        [{'data': array([1, 2])}, {'data': array([3, 4])}]
     """
     files = Files(paths, options, ["npy"])
     return _read_files(FileSource("ReadNumpy", files, partial(binary.read_array, allow_pickle)), files, options)
@@ -223,12 +311,42 @@ def read_sql(
     sql_params: Sequence[object] | Mapping[str, object] | None = None,
     **options: Unpack[ReadOptions],
 ) -> Dataset:
-    """Reads the rows of a query. A worker opens the DB-API connection."""
+    """Reads the rows of a query in one task.
+
+    Args:
+        sql: the query.
+        connection_factory: a function without arguments that opens a DB-API connection. A worker calls it.
+        sql_params: the values for the query's placeholders, as a sequence or a dict.
+        **options: the number of blocks, and the resources of the tasks. See `ReadOptions`.
+
+    Examples:
+        >>> import sqlite3
+        >>> from mobula import data
+        >>> data.read_sql("SELECT ? + 1 AS answer", lambda: sqlite3.connect(":memory:"), sql_params=[41]).take_all()
+        [{'answer': 42}]
+    """
     return _read(SQLSource(sql, connection_factory, sql_params), options)
 
 
 def read_datasource(datasource: Datasource, **options: Unpack[ReadOptions]) -> Dataset:
-    """Reads a custom `Datasource`."""
+    """Reads a custom `Datasource`.
+
+    Args:
+        datasource: an instance of your subclass. Each run calls its ``get_read_tasks``.
+        **options: the number of blocks, and the resources of the tasks. See `ReadOptions`.
+
+    Examples:
+        >>> from functools import partial
+        >>> from mobula import data
+        >>> from mobula.data.datasource import BlockMetadata
+        >>> def fetch(page):
+        ...     yield {"page": [page]}
+        >>> class Pages(data.Datasource):
+        ...     def get_read_tasks(self, parallelism):
+        ...         return [data.ReadTask(partial(fetch, page), BlockMetadata()) for page in (1, 2)]
+        >>> data.read_datasource(Pages()).take_all()
+        [{'page': 1}, {'page': 2}]
+    """
     if type(datasource).get_read_tasks is Datasource.get_read_tasks:
         refuse_hooks(datasource, "create_reader", "prepare_read")
     return _read(_OwnSource(datasource), options, on_any_node=datasource.supports_distributed_reads)
@@ -269,12 +387,33 @@ class _OwnSource(Source):
 
 
 def range(n: int, **options: Unpack[ReadOptions]) -> Dataset:
-    """Returns the numbers from 0 to n - 1 in the column "id"."""
+    """Returns the numbers from 0 to n - 1 in the column "id".
+
+    Args:
+        n: the number of rows.
+        **options: the number of blocks, and the resources of the tasks. See `ReadOptions`.
+
+    Examples:
+        >>> from mobula import data
+        >>> data.range(3).take_all()
+        [{'id': 0}, {'id': 1}, {'id': 2}]
+    """
     return _read(_Range(n, "id", ()), options)
 
 
 def range_tensor(n: int, *, shape: tuple[int, ...] = (1,), **options: Unpack[ReadOptions]) -> Dataset:
-    """Returns n tensors in the column "data", each filled with its index."""
+    """Returns n tensors in the column "data", each filled with its index.
+
+    Args:
+        n: the number of rows.
+        shape: the shape of each tensor, by default ``(1,)``.
+        **options: the number of blocks, and the resources of the tasks. See `ReadOptions`.
+
+    Examples:
+        >>> from mobula import data
+        >>> data.range_tensor(2, shape=(3,)).take_all()
+        [{'data': array([0, 0, 0])}, {'data': array([1, 1, 1])}]
+    """
     return _read(_Range(n, "data", tuple(shape)), options)
 
 

@@ -35,10 +35,18 @@ def read_iceberg(
     catalog_kwargs: Mapping[str, object] | None = None,
     **options: Unpack[ReadOptions],
 ) -> Dataset:
-    """Reads an Iceberg table, such as ``read_iceberg(table_identifier="shop.sales", catalog_kwargs={"name": "lake"})``.
+    """Reads an Iceberg table. It needs the extra ``iceberg``.
 
-    ``catalog_kwargs`` go to PyIceberg's ``load_catalog``. ``row_filter``, ``selected_fields``, ``snapshot_id`` and
-    ``scan_kwargs`` go to its ``Table.scan``.
+    [The guide](../libraries/data-tables.md#iceberg) has an example.
+
+    Args:
+        table_identifier: the namespace and the name of the table, such as "shop.sales".
+        row_filter: a condition of PyIceberg, or its text, that selects rows. The default is all rows.
+        selected_fields: the columns to read. The default is all columns.
+        snapshot_id: the snapshot to read. The default is the current snapshot.
+        scan_kwargs: further arguments of PyIceberg's ``Table.scan``.
+        catalog_kwargs: the arguments of PyIceberg's ``load_catalog``, such as ``{"name": "lake"}``.
+        **options: the number of blocks, and the resources of the tasks. See `ReadOptions`.
     """
     require("read_iceberg", "pyiceberg", "iceberg")
     given = {"row_filter": row_filter, "snapshot_id": snapshot_id}
@@ -64,12 +72,22 @@ def read_delta(
     include_paths: bool = False,
     **options: Unpack[ReadOptions],
 ) -> Dataset:
-    """Reads the latest or a given version of a Delta Lake table, such as ``read_delta("s3://lake/sales")``.
+    """Reads a Delta Lake table. It needs the extra ``delta``.
 
-    The package deltalake opens the table with ``storage_options``. With a ``filesystem``, the tasks open the data files
-    through that instead. ``shuffle`` and ``include_paths`` are as in the readers of files.
+    [The guide](../libraries/data-tables.md#delta-lake) has an example.
 
-    ``partition_filters`` such as ``[("day", ">=", 3)]`` must all be true. Of several such lists, one must be true.
+    Args:
+        path: the table's folder or URI.
+        version: the version to read. The default is the latest version.
+        storage_options: the settings with which the package deltalake opens the table, such as credentials.
+        filesystem: if it is given, the tasks open the data files through it instead.
+        columns: the columns to read. The default is all columns.
+        partition_filters: a list of conditions such as ``[("day", ">=", 3)]``, which must all be true. Of several such
+            lists, one must be true.
+        shuffle: "files" or a `FileShuffleConfig` reads the files in random order. By default they are read in the order
+            in which they were written.
+        include_paths: True adds the column "path", with the file of each row. The default is False.
+        **options: the number of blocks, and the resources of the tasks. See `ReadOptions`.
     """
     require("read_delta", "deltalake", "delta")
     check_count("version", version, 0)
@@ -99,10 +117,18 @@ def read_lance(
     scanner_options: Mapping[str, object] | None = None,
     **options: Unpack[ReadOptions],
 ) -> Dataset:
-    """Reads one or more Lance datasets, such as ``read_lance("images.lance", filter="width > 100")``.
+    """Reads one or more Lance datasets. It needs the extra ``lance``.
 
-    ``version`` is a number or a tag, and ``filter`` is a condition in Lance's SQL. ``scanner_options`` go to Lance's
-    ``LanceDataset.scanner``.
+    [The guide](../libraries/data-tables.md#lance) has an example.
+
+    Args:
+        uri: the folder or the URI of a dataset, or a list of those.
+        version: the number or the tag of a version. The default is the latest version.
+        columns: the columns to read. The default is all columns.
+        filter: a condition in Lance's SQL, such as ``"width > 100"``. The default is all rows.
+        storage_options: the settings with which Lance opens the storage, such as credentials.
+        scanner_options: further arguments of Lance's ``LanceDataset.scanner``.
+        **options: the number of blocks, and the resources of the tasks. See `ReadOptions`.
     """
     require("read_lance", "lance", "lance")
     import lance
@@ -133,18 +159,21 @@ def read_webdataset(
 ) -> Dataset:
     """Reads tar files in which members such as ``a.jpg`` and ``a.cls`` are the columns "jpg" and "cls" of one row.
 
-    The column "__key__" has the base name, and "__url__" has the path of the tar file.
+    The column ``__key__`` has the base name, and ``__url__`` has the path of the tar file. This function needs the
+    extra ``webdataset``. [The guide](../libraries/data-tables.md#webdataset) has an example.
 
     Args:
-        paths: the tar files.
-        decoder: True decodes texts, classes, JSON, arrays and images by their extensions, and "PIL" gives images as
-            those of Pillow. None and False keep the bytes. A function gets and returns a row. A list applies several.
-        fileselect: patterns or a function that choose members by their names, after ``filerename``.
+        paths: a file, a folder, a local pattern, a URI, or a list of those.
+        decoder: True, the default, decodes texts, classes, JSON, arrays and images by their extensions. "PIL" gives
+            images as those of Pillow. None and False keep the bytes. A function takes a row and returns a row. A list
+            applies several decoders.
+        fileselect: patterns or a function that choose members by their names, after ``filerename``. The default is all
+            members.
         filerename: a function, or a pair of an old and a new text, that changes the names. A list applies several.
-        suffixes: patterns or a function that choose the columns.
-        verbose_open: print the name of each tar file.
-        expand_json: add a column for each key of the object in the column "json".
-        options: those of all readers of files.
+        suffixes: patterns or a function that choose the columns. The default is all columns.
+        verbose_open: True prints the name of each tar file. The default is False.
+        expand_json: True adds a column for each key of the object in the column "json". The default is False.
+        **options: the options of all readers of files, such as ``include_paths``. See `FileOptions`.
     """
     require("read_webdataset", "webdataset", "webdataset")
     decoders = [each for each in _listed(decoder) if each is not False]

@@ -46,20 +46,23 @@ class TableWriting(Writing):
         overwrite_kwargs: Mapping[str, object] | None = None,
         **options: Unpack[ComputeOptions],
     ) -> None:
-        """Writes to an existing Iceberg table, such as ``write_iceberg("shop.sales", {"name": "lake"})``.
+        """Runs the plan, and writes to an existing Iceberg table. The table gets the columns that it lacks.
 
-        The table gets the columns that it lacks.
+        This method needs the extra ``iceberg``. [The guide](../libraries/data-tables.md#iceberg) has an example.
 
         Args:
-            table_identifier: the namespace and the name of the table.
-            catalog_kwargs: the arguments of PyIceberg's ``load_catalog``.
+            table_identifier: the namespace and the name of the table, such as "shop.sales".
+            catalog_kwargs: the arguments of PyIceberg's ``load_catalog``, such as ``{"name": "lake"}``.
             snapshot_properties: entries for the summary of the new snapshot.
-            mode: "append", "overwrite", or "upsert", which replaces the rows that have the keys of the new rows.
-            overwrite_filter: an overwrite removes only the rows for which this expression is true.
-            upsert_kwargs: "join_cols", which are by default the table's identifier fields, "case_sensitive" and
-                "branch".
-            overwrite_kwargs: "branch", and "case_sensitive", which cannot be false with a filter.
-            options: where the tasks run.
+            mode: "append", which is the default, "overwrite" or "upsert". An upsert replaces the rows that have the
+                keys of the new rows, and adds the others.
+            overwrite_filter: an overwrite removes only the rows for which this expression is true. By default it
+                removes all rows.
+            upsert_kwargs: a dict with "join_cols", "case_sensitive" and "branch". The default of "join_cols" is the
+                table's identifier fields.
+            overwrite_kwargs: a dict with "branch" and "case_sensitive". With a filter, "case_sensitive" cannot be
+                false.
+            **options: the resources and the concurrency of the tasks. See `ComputeOptions`.
         """
         require("write_iceberg", "pyiceberg", "iceberg")
         chosen = checked_mode("write_iceberg", mode, [SaveMode.APPEND, SaveMode.OVERWRITE, SaveMode.UPSERT])
@@ -96,11 +99,21 @@ class TableWriting(Writing):
         description: str | None = None,
         **options: Unpack[ComputeOptions],
     ) -> None:
-        """Creates or changes a Delta Lake table, such as ``write_delta("s3://lake/sales", partition_by=["day"])``.
+        """Runs the plan, and creates or changes a Delta Lake table.
 
-        An overwrite replaces the schema too. An append adds the columns that the table lacks, unless ``schema_mode`` is
-        "error". ``name`` and ``description`` describe a new table. ``storage_options`` and ``filesystem`` are as in
-        `read_delta`.
+        This method needs the extra ``delta``. [The guide](../libraries/data-tables.md#delta-lake) has an example.
+
+        Args:
+            path: the table's folder or URI.
+            mode: "append", which is the default, or "overwrite", which replaces the rows and the schema.
+            partition_by: the columns by which a new table is partitioned. By default there are none.
+            storage_options: the settings with which the package deltalake opens the table, such as credentials.
+            schema_mode: with "merge", the default, an append adds the columns that the table lacks. With "error", such
+                a column fails the write.
+            filesystem: if it is given, the tasks open the data files through it instead.
+            name: the name of a new table.
+            description: the description of a new table.
+            **options: the resources and the concurrency of the tasks. See `ComputeOptions`.
         """
         require("write_delta", "deltalake", "delta")
         chosen = checked_mode("write_delta", mode, [SaveMode.APPEND, SaveMode.OVERWRITE])
@@ -130,11 +143,20 @@ class TableWriting(Writing):
         storage_options: Mapping[str, str] | None = None,
         **options: Unpack[ComputeOptions],
     ) -> None:
-        """Creates or changes a Lance dataset, such as ``write_lance("images.lance", mode="append")``.
+        """Runs the plan, and creates or changes a Lance dataset.
 
-        With a ``schema``, the dataset has exactly those columns and types. Each task but the last gets at least
-        ``min_rows_per_file`` rows, or ``max_rows_per_file`` if that is less. ``data_storage_version`` and
-        ``storage_options`` go to Lance.
+        This method needs the extra ``lance``. [The guide](../libraries/data-tables.md#lance) has an example.
+
+        Args:
+            path: the dataset's folder or URI.
+            schema: the dataset gets exactly these columns and types. By default they come from the first rows.
+            mode: "create", which is the default and fails if the dataset exists, "append" or "overwrite".
+            min_rows_per_file: each task but the last gets at least this number of rows, or ``max_rows_per_file`` if
+                that is less. The default is 1,048,576.
+            max_rows_per_file: the greatest number of rows in a file. The default is 67,108,864.
+            data_storage_version: the version of Lance's file format. By default, Lance chooses it.
+            storage_options: the settings with which Lance opens the storage, such as credentials.
+            **options: the resources and the concurrency of the tasks. See `ComputeOptions`.
         """
         require("write_lance", "lance", "lance")
         chosen = checked_mode("write_lance", mode, [SaveMode.CREATE, SaveMode.APPEND, SaveMode.OVERWRITE])

@@ -36,7 +36,23 @@ T = TypeVar("T")
 
 
 class ParquetOptions(WriteOptions, total=False):
-    """The options of all writers, and the common ones of Arrow's ParquetWriter. Its other options are accepted too."""
+    """The options of `Dataset.write_parquet`: all keys of `WriteOptions`, and those of Arrow's ``ParquetWriter``.
+
+    These are the common options of ``ParquetWriter``. Its other options are accepted too. All have Arrow's
+    defaults, except ``use_dictionary``.
+
+    Attributes:
+        version: the version of the Parquet format, such as "2.6".
+        use_dictionary: whether values are stored with a dictionary, or the columns for which they are. By default,
+            all columns have one, except those of floats that hardly repeat.
+        write_statistics: whether row groups have the statistics by which readers skip them, or the columns that have
+            them.
+        coerce_timestamps: the unit to which timestamps are converted, "ms" or "us".
+        allow_truncated_timestamps: whether that conversion may lose precision instead of raising an error.
+        use_deprecated_int96_timestamps: whether timestamps are stored as INT96, for old versions of Spark and Hive.
+        data_page_size: the approximate size of a page, in bytes.
+        write_page_index: whether the files have an index with the statistics of their pages.
+    """
 
     version: str
     use_dictionary: bool | Sequence[str]
@@ -59,7 +75,23 @@ class Writing(Results):
     """
 
     def write_datasink(self, datasink: Datasink[T], **options: Unpack[ComputeOptions]) -> None:
-        """Writes to a custom `Datasink`."""
+        """Runs the plan, and gives its rows to a custom `Datasink`.
+
+        Args:
+            datasink: an instance of your subclass. Each task calls ``write`` on a copy of it.
+            **options: the resources and the concurrency of the tasks. See `ComputeOptions`.
+
+        Examples:
+            >>> from mobula import data
+            >>> class Counter(data.Datasink):
+            ...     def write(self, blocks, ctx):
+            ...         return sum(len(block) for block in blocks)
+            ...
+            ...     def on_write_complete(self, write_result):
+            ...         print(sum(write_result.write_returns), "rows")
+            >>> data.range(10).write_datasink(Counter())
+            10 rows
+        """
         self._write(self._plan, datasink, options)
 
     def _write(self, plan: Node, datasink: Datasink[T], options: Mapping[str, object]) -> None:
@@ -141,10 +173,26 @@ class Writing(Results):
         arrow_parquet_args_fn: Callable[[], Mapping[str, object]] | None = dict,
         **options: Unpack[ParquetOptions],
     ) -> None:
-        """Writes Parquet; with ``partition_cols``, into folders such as ``year=2024``.
+        """Runs the plan, and writes a folder with one Parquet file for each task.
 
-        With a ``schema`` all files have exactly those columns and types. The options of Arrow's ParquetWriter, such as
-        ``use_dictionary``, can be keywords or come from ``arrow_parquet_args_fn``.
+        Args:
+            path: the folder or its URI.
+            partition_cols: columns whose values become folders such as ``year=2024``. By default there are none.
+            schema: all files get exactly these columns and types. By default they get one schema that fits all rows.
+            compression: the codec within the files, such as "zstd", or None. The default is "snappy".
+            compression_level: the level of that codec. By default, Arrow chooses it.
+            row_group_size: the greatest number of rows in a row group. By default, the blocks determine the groups.
+            arrow_parquet_args_fn: a function that returns options of Arrow's ``ParquetWriter``. They replace those that
+                are given as keywords.
+            **options: the options of all writers of files, such as ``mode``, and those of ``ParquetWriter``, such as
+                ``use_dictionary``. See `ParquetOptions`.
+
+        Examples:
+            >>> from mobula import data
+            >>> sales = data.from_items([{"units": 3, "year": 2024}, {"units": 5, "year": 2025}])
+            >>> sales.write_parquet("sales", partition_cols=["year"], mode="overwrite")
+            >>> data.read_parquet("sales").take_all()
+            [{'units': 3, 'year': '2024'}, {'units': 5, 'year': '2025'}]
         """
         arrow_names = encoders.parquet_option_names()
         own: Any = {name: value for name, value in options.items() if name not in arrow_names}
@@ -187,10 +235,23 @@ class Writing(Results):
         arrow_csv_args_fn: Callable[[], Mapping[str, object]] | None = dict,
         **options: Unpack[WriteOptions],
     ) -> None:
-        """Writes CSV in UTF-8, each file with a header. ``arrow_csv_args_fn`` is another way to give ``write_options``.
+        """Runs the plan, and writes a folder with one CSV file for each task. Each file is in UTF-8, and has a header.
 
-        With ``escape_formulas``, a text that begins with ``=``, ``+``, ``-`` or ``@`` gets an apostrophe before it, so
-        that a spreadsheet does not run it.
+        Args:
+            path: the folder or its URI.
+            escape_formulas: with True, a text that begins with ``=``, ``+``, ``-`` or ``@`` gets an apostrophe before
+                it, so that a spreadsheet does not run it. The default is False.
+            write_options: Arrow's options, for example for another delimiter or for no header.
+            arrow_csv_args_fn: another way to give those options: a function that returns a dict with the key
+                "write_options".
+            **options: the options of all writers of files, such as ``mode``. See `WriteOptions`.
+
+        Examples:
+            >>> from pathlib import Path
+            >>> from mobula import data
+            >>> data.range(2).repartition(1).write_csv("report")
+            >>> [file.read_text().split() for file in Path("report").iterdir()]
+            [['"id"', '0', '1']]
         """
         arrow = {"write_options": write_options, **(arrow_csv_args_fn or dict)()}
         check_known("write_csv", arrow, ["write_options"])
@@ -212,11 +273,21 @@ class Writing(Results):
         pandas_json_args_fn: Callable[[], Mapping[str, Any]] | None = None,
         **options: Unpack[WriteOptions],
     ) -> None:
-        """Writes one JSON object on each line.
+        """Runs the plan, and writes a folder with one file for each task. Each line of a file is a JSON object.
 
-        Without ``force_ascii``, other characters are written in UTF-8 and not as escapes.
+        Args:
+            path: the folder or its URI.
+            force_ascii: by default, characters outside ASCII are written as escapes. False writes them in UTF-8.
+            orient: must be "records", which is the default.
+            lines: must be True, which is the default.
+            pandas_json_args_fn: another way to give these keywords: a function that returns them as a dict.
+            **options: the options of all writers of files, such as ``mode``. See `WriteOptions`.
 
-        ``pandas_json_args_fn`` is another way to give these keywords.
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items([{"name": "Ada", "tags": ["admin"]}]).write_json("users")
+            >>> data.read_json("users").take_all()
+            [{'name': 'Ada', 'tags': ['admin']}]
         """
         if pandas_json_args_fn is not None:
             given: dict[str, Any] = {
@@ -234,22 +305,60 @@ class Writing(Results):
         self._write_files(path, "json", partial(encoders.json, force_ascii), options)
 
     def write_numpy(self, path: Path, *, column: str, **options: Unpack[WriteOptions]) -> None:
-        """Writes a column as .npy files."""
+        """Runs the plan, and writes one column into a folder of .npy files.
+
+        Args:
+            path: the folder or its URI.
+            column: the column to write.
+            **options: the options of all writers of files, such as ``mode``. See `WriteOptions`.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.range(2).write_numpy("arrays", column="id")
+            >>> data.read_numpy("arrays").take_all()
+            [{'data': 0}, {'data': 1}]
+        """
         self._write_files(path, "npy", partial(encoders.numpy, column), options)
 
     def write_images(self, path: Path, column: str, file_format: str = "png", **options: Unpack[WriteOptions]) -> None:
-        """Writes each value of a column as an image."""
+        """Runs the plan, and writes each value of a column as an image file.
+
+        Args:
+            path: the folder or its URI.
+            column: a column of arrays of pixels.
+            file_format: a format that Pillow can write, such as "jpeg". The default is "png".
+            **options: the options of all writers of files, such as ``mode``. See `WriteOptions`.
+
+        Examples:
+            >>> import numpy as np
+            >>> from mobula import data
+            >>> data.from_numpy(np.zeros((2, 8, 8, 3), np.uint8)).write_images("images", "data")
+            >>> data.read_images("images").count()
+            2
+        """
         self._write_files(path, file_format, partial(encoders.image, column, file_format), one_row_per_file(options))
 
     def write_sql(
         self, sql: str, connection_factory: Callable[[], Connection], **options: Unpack[ComputeOptions]
     ) -> None:
-        """Executes a statement such as ``INSERT INTO t VALUES (?, ?)`` with the values of each row.
+        """Runs the plan, and executes an SQL statement with the values of each row. Each task is one transaction.
 
-        The values are in the order of `columns`.
+        Args:
+            sql: a statement such as ``INSERT INTO t VALUES (?, ?)``, which gets the values in the order of `columns`.
+                Placeholders that have the names of columns, such as ``:price`` or ``%(price)s``, get the values of
+                those columns.
+            connection_factory: a function without arguments that opens a DB-API connection. The tasks call it.
+            **options: the resources and the concurrency of the tasks. See `ComputeOptions`.
 
-        Placeholders that have the names of columns, such as ``:price`` or ``%(price)s``, get the values of those
-        columns.
+        Examples:
+            >>> import functools, os, sqlite3
+            >>> from mobula import data
+            >>> connect = functools.partial(sqlite3.connect, os.path.abspath("shop.db"))
+            >>> _ = connect().execute("CREATE TABLE goods (name TEXT, price REAL)")
+            >>> goods = data.from_items([{"name": "tea", "price": 3.5}])
+            >>> goods.write_sql("INSERT INTO goods VALUES (:name, :price)", connect)
+            >>> connect().execute("SELECT * FROM goods").fetchall()
+            [('tea', 3.5)]
         """
         self._write(OrderColumns(self._plan, "write_sql"), SQLDatasink(sql, connection_factory), options)
 

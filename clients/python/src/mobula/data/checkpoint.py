@@ -60,11 +60,22 @@ class CheckpointConfig:
         id_column: a column of the input with unique integers, strings or bytes, and without nulls.
         checkpoint_path: a folder or a URI that the driver of each run can reach. The default is ``ray_data_checkpoint``
             below the path in the variable RAY_DATA_CHECKPOINT_PATH_BUCKET.
-        delete_checkpoint_on_success: with False, the checkpoint stays, and the same write does nothing when it runs
-            again.
-        override_filesystem: the file system of the checkpoint, from Arrow or fsspec.
+        delete_checkpoint_on_success: the default is True. With False, the checkpoint stays, and the same write does
+            nothing when it runs again.
+        override_filesystem: the file system of the checkpoint, from Arrow or fsspec. By default, the path determines
+            it.
         checkpoint_version: a new value accepts a change of the program or its input, and keeps the rows that were
-            written.
+            written. The default is 0.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.checkpoint import CheckpointConfig
+        >>> config = CheckpointConfig("id", "checkpoint", delete_checkpoint_on_success=False)
+        >>> data.DataContext.get_current().checkpoint_config = config
+        >>> data.range(10).write_parquet("numbers")
+        >>> data.range(10).write_parquet("numbers")  # All rows have been written, so this adds none.
+        >>> data.read_parquet("numbers").count()
+        10
     """
 
     id_column: str | None = None

@@ -228,7 +228,14 @@ _or = functools.partial(_logical, "or_kleene")
 class Expr:
     """An expression, built from `col`, `lit` and operators.
 
-    A division of two integers gives an integer, rounded toward zero, as in SQL.
+    Expressions have Python's arithmetic and comparisons. For "and", "or" and "not", write ``&``, ``|`` and ``~``, with
+    each comparison in parentheses. A division of two integers gives an integer, rounded toward zero, as in SQL.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.expressions import col
+        >>> data.range(10).filter((col("id") > 5) & (col("id") % 4 == 0)).take_all()
+        [{'id': 8}]
     """
 
     _shape = Shape()
@@ -311,7 +318,14 @@ class Expr:
     sin, cos, tan, asin, acos, atan = map(_method, ("sin", "cos", "tan", "asin", "acos", "atan"))
 
     def cast(self, *args: object, **kwargs: object) -> Expr:
-        """The value with another type. The arguments are those of Arrow's function: ``target_type`` and ``safe``."""
+        """The value with another type. The arguments are those of Arrow's function: ``target_type`` and ``safe``.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.expressions import col
+            >>> data.from_items(["3"]).with_column("half", col("item").cast("double") / 2).take_all()
+            [{'item': '3', 'half': 1.5}]
+        """
         return _method("cast")(self, *args, **kwargs)
 
     def power(self, other: object = None, *, exponent: object = None) -> Expr:
@@ -344,7 +358,14 @@ class Expr:
     __abs__ = abs
 
     def is_in(self, values: Iterable[object]) -> Expr:
-        """Whether the value is one of these."""
+        """Whether the value is one of these.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.expressions import col
+            >>> data.range(10).filter(col("id").is_in([2, 3])).take_all()
+            [{'id': 2}, {'id': 3}]
+        """
         members = list(values)
         result = _call(f"({self} in {reprlib.repr(members)})", _is_in, [self], pa.array(members))
         return result._with_shape(shapes.of_membership(self._shape, members))
@@ -359,22 +380,51 @@ class Expr:
 
     @property
     def str(self) -> _Text:
-        """Functions of text."""
+        """Functions of text, such as ``len``, ``lower``, ``strip``, ``contains``, ``replace`` and ``split``.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.expressions import col
+            >>> data.from_items([" Tea "]).with_column("item", col("item").str.strip().str.lower()).take_all()
+            [{'item': 'tea'}]
+        """
         return _Text(self)
 
     @property
     def dt(self) -> _Time:
-        """Functions of dates and times."""
+        """Functions of dates and times, such as ``year``, ``month``, ``day``, ``hour``, ``strftime`` and ``floor``.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.expressions import col
+            >>> from datetime import date
+            >>> data.from_items([date(2024, 5, 17)]).with_column("item", col("item").dt.month()).take_all()
+            [{'item': 5}]
+        """
         return _Time(self)
 
     @property
     def list(self) -> _List:
-        """Functions of lists."""
+        """Functions of lists: ``len``, ``get``, ``slice``, ``sort`` and ``flatten``.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.expressions import col
+            >>> data.from_items([{"tags": ["a", "b"]}]).with_column("count", col("tags").list.len()).take_all()
+            [{'tags': ['a', 'b'], 'count': 2}]
+        """
         return _List(self)
 
     @property
     def struct(self) -> _Struct:
-        """The fields of structs."""
+        """The fields of structs.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.expressions import col
+            >>> data.from_items([{"user": {"name": "Ada"}}]).with_column("user", col("user").struct["name"]).take_all()
+            [{'user': 'Ada'}]
+        """
         return _Struct(self)
 
     @property
@@ -525,12 +575,32 @@ class _Struct(_Namespace):
 
 
 def col(name: str) -> Expr:
-    """The values of a column."""
+    """The values of a column.
+
+    Args:
+        name: the name of the column.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.expressions import col
+        >>> data.range(2).with_column("next", col("id") + 1).take_all()
+        [{'id': 0, 'next': 1}, {'id': 1, 'next': 2}]
+    """
     return _Column(name, name)
 
 
 def lit(value: object) -> Expr:
-    """One value for all rows."""
+    """One value for all rows.
+
+    Args:
+        value: a value that Arrow can store.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.expressions import lit
+        >>> data.range(1).with_column("source", lit("web")).take_all()
+        [{'id': 0, 'source': 'web'}]
+    """
     scalar = pa.scalar(value)
     return Expr(repr(value), lambda block: scalar)._with_shape(shapes.of_constant(value))
 
@@ -541,7 +611,14 @@ def _generated(text: str, make: Callable[[int, int, int], Column], seeds: Seeds)
 
 
 def monotonically_increasing_id() -> Expr:
-    """The index of each row in its dataset, from 0 and without gaps."""
+    """The index of each row in its dataset, from 0 and without gaps.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.expressions import monotonically_increasing_id
+        >>> data.from_items(["a", "b"]).with_column("id", monotonically_increasing_id()).take_all()
+        [{'item': 'a', 'id': 0}, {'item': 'b', 'id': 1}]
+    """
     return _generated("monotonically_increasing_id()", evaluation.row_numbers, Seeds(0))
 
 
@@ -558,7 +635,17 @@ def uuid() -> Expr:
 
 
 def unnest(expr: Expr) -> Expr:
-    """Marks a struct, so that `Dataset.with_columns` turns each of its fields into a column."""
+    """Marks a struct, so that `Dataset.with_columns` turns each of its fields into a column.
+
+    Args:
+        expr: an expression whose values are structs.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.expressions import col, unnest
+        >>> data.from_items([{"point": {"x": 1, "y": 2}}]).with_columns(unnest(col("point"))).take_all()
+        [{'point': {'x': 1, 'y': 2}, 'x': 1, 'y': 2}]
+    """
     return _Unnested(f"unnest({expr})", expr._value, needs=expr._needs)
 
 
@@ -579,11 +666,20 @@ def star() -> Expr:
 def download(uri_column_name: str, *, filesystem: FileSystem | None = None) -> Expr:
     """The bytes of the file whose path or URI is in a column.
 
-    If there is no such file the value is null, and a warning is logged.
+    If there is no such file, the value is null, and a warning is logged.
 
     Args:
         uri_column_name: a column of text.
         filesystem: an Arrow or fsspec file system. By default it is chosen from each path or URI.
+
+    Examples:
+        >>> from pathlib import Path
+        >>> from mobula import data
+        >>> from mobula.data.expressions import download
+        >>> _ = Path("message.txt").write_text("hello")
+        >>> files = data.from_items([{"path": str(Path("message.txt").resolve())}])
+        >>> files.with_column("content", download("path")).take(1)[0]["content"]
+        b'hello'
     """
     paths = col(uri_column_name)
     retried = tuple(DataContext.get_current().retried_io_errors)
@@ -615,10 +711,22 @@ DataType = _Types()
 
 
 def udf(return_dtype: pa.DataType) -> Callable[[Callable[..., object]], Callable[..., Any]]:
-    """Turns a function of Arrow arrays into a function of expressions, whose result has this type.
+    """Turns a function of Arrow arrays into a function of expressions.
 
     A class with ``__call__`` is called twice: ``Model(path)(col("text"))``. It runs in a pool of actors, each of which
     creates one instance.
+
+    Args:
+        return_dtype: the Arrow type of the function's result.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.expressions import DataType, col, udf
+        >>> @udf(DataType.string())
+        ... def binary(numbers):
+        ...     return [format(number, "b") for number in numbers.to_pylist()]
+        >>> data.from_items([5]).with_column("bits", binary(col("item"))).take_all()
+        [{'item': 5, 'bits': '101'}]
     """
 
     def decorate(function: Callable[..., object]) -> Callable[..., Any]:

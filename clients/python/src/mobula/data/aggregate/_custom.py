@@ -18,10 +18,27 @@ Result = TypeVar("Result")
 
 
 class AggregateFn(Aggregation, Generic[State]):
-    """An aggregation that is defined by functions.
+    """An aggregation that is defined by functions. Give either ``accumulate_row`` or ``accumulate_block``.
 
-    ``init(key)`` returns a new state. Either ``accumulate_row`` or ``accumulate_block`` adds to a state. ``merge``
-    combines two states, and ``finalize`` converts a state to the result.
+    Args:
+        init: takes the key of a group, and returns a new state.
+        merge: takes two states, and returns their combination.
+        name: the name of the result.
+        accumulate_row: takes a state and a row, and returns the next state.
+        accumulate_block: takes a state and an Arrow table with rows of one group, and returns the next state.
+        finalize: converts the last state to the result. By default, the state is the result.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.aggregate import AggregateFn
+        >>> product = AggregateFn(
+        ...     init=lambda key: 1,
+        ...     accumulate_row=lambda state, row: state * row["item"],
+        ...     merge=lambda first, second: first * second,
+        ...     name="product",
+        ... )
+        >>> data.from_items([2, 3, 4]).aggregate(product)
+        {'product': 24}
     """
 
     def __init__(

@@ -35,9 +35,19 @@ class PreprocessorNotFittedException(RuntimeError):
 class Preprocessor:
     """A transformation of batches that may first learn from a dataset.
 
-    A subclass defines
-    ``_transform_pandas``, ``_transform_numpy`` or ``_transform_arrow``, and either ``_fit``, which sets ``stats_``, or
-    ``_is_fittable = False``.
+    A subclass defines ``_transform_pandas``, ``_transform_numpy`` or ``_transform_arrow``. It also defines ``_fit``,
+    which sets ``stats_``, or else sets ``_is_fittable = False``.
+
+    Examples:
+        >>> import numpy as np
+        >>> from mobula import data
+        >>> from mobula.data.preprocessors import StandardScaler
+        >>> train = data.from_items([{"x": 1}, {"x": 3}])
+        >>> scaler = StandardScaler(["x"]).fit(train)
+        >>> scaler.transform(train).take_all()
+        [{'x': -1.0}, {'x': 1.0}]
+        >>> scaler.transform_batch({"x": np.array([5])})
+        {'x': array([3.])}
     """
 
     class FitStatus(enum.StrEnum):
@@ -60,7 +70,16 @@ class Preprocessor:
         return self
 
     def transform(self, ds: Dataset, *, batch_size: int | None = None, **options: Unpack[ComputeOptions]) -> Dataset:
-        """Returns the transformed dataset, which a later `fit` does not change."""
+        """Returns the transformed dataset, which a later `fit` does not change.
+
+        Args:
+            ds: the dataset to transform.
+            batch_size: the number of rows that are transformed at once. By default, each block is one batch.
+            **options: the resources and the concurrency of the tasks. See `ComputeOptions`.
+
+        Raises:
+            PreprocessorNotFittedException: if the preprocessor needs `fit`, and has not been fitted.
+        """
         self._check_fitted()
         frozen = Preprocessor.deserialize(self.serialize())
 
