@@ -25,7 +25,19 @@ DICT_FILE = "dict_checkpoint.pkl"
 class Checkpoint:
     """Refers to a directory with training state. ``report`` copies the directory to the run's storage.
 
-    The directory is a local path, a URI such as ``s3://bucket/folder``, or a path in a pyarrow file system.
+    Args:
+        path: a local directory, a URI such as ``s3://bucket/folder``, or a path within ``filesystem``.
+        filesystem: a ``pyarrow.fs.FileSystem``. By default, the path determines it.
+
+    Examples:
+        >>> from pathlib import Path
+        >>> from mobula.train import Checkpoint
+        >>> Path("state").mkdir()
+        >>> _ = Path("state", "epoch").write_text("3")
+        >>> checkpoint = Checkpoint.from_directory("state")
+        >>> with checkpoint.as_directory() as directory:
+        ...     print(Path(directory, "epoch").read_text())
+        3
     """
 
     _filesystem: Any = None  # None on this machine
@@ -57,9 +69,14 @@ class Checkpoint:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, object]) -> Self:
-        """Returns a checkpoint that holds a dict.
+        """Returns a checkpoint that contains a pickled dict.
 
         It is in a temporary directory that lasts as long as the returned object.
+
+        Examples:
+            >>> from mobula.train import Checkpoint
+            >>> Checkpoint.from_dict({"epoch": 3}).to_dict()
+            {'epoch': 3}
         """
         checkpoint = cls(tempfile.mkdtemp(prefix="checkpoint_"))
         weakref.finalize(checkpoint, shutil.rmtree, checkpoint.path, ignore_errors=True)
@@ -85,7 +102,14 @@ class Checkpoint:
             yield directory
 
     def to_directory(self, path: StrPath | None = None) -> str:
-        """Copies the files into ``path``, or into a new temporary directory, and returns the directory."""
+        """Copies the files into ``path``, or into a new temporary directory, and returns the directory.
+
+        Examples:
+            >>> import os
+            >>> from mobula.train import Checkpoint
+            >>> os.listdir(Checkpoint.from_dict({"epoch": 3}).to_directory("copy"))
+            ['dict_checkpoint.pkl']
+        """
         source = self._directory()
         target = tempfile.mkdtemp(prefix="checkpoint_") if path is None else local_path(path)
         if locate(target) != source:
@@ -100,7 +124,15 @@ class Checkpoint:
             return {}
 
     def set_metadata(self, metadata: Mapping[str, object]) -> None:
-        """Stores a dict with the checkpoint, as JSON."""
+        """Stores a dict with the checkpoint, as JSON.
+
+        Examples:
+            >>> from mobula.train import Checkpoint
+            >>> checkpoint = Checkpoint.from_dict({"epoch": 3})
+            >>> checkpoint.set_metadata({"dataset": "digits"})
+            >>> checkpoint.get_metadata()
+            {'dataset': 'digits'}
+        """
         (self._directory() / METADATA_FILE).write(json.dumps(dict(metadata)).encode())
 
     def update_metadata(self, metadata: Mapping[str, object]) -> None:

@@ -10,7 +10,19 @@ from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 
 @refuse_attributes("to_placement_group")
 class PlacementGroupFactory:
-    """Bundles of resources: the first for a trial's own process, the others for the tasks and actors that it starts."""
+    """The resources of a trial that starts tasks or actors of its own.
+
+    Args:
+        bundles: dicts of resources. The first is for the trial's own process, and the others are for the tasks and
+            actors that it starts.
+        strategy: the strategy of the trial's placement group. The default is "PACK".
+        bundle_label_selector: for each bundle, the conditions on the labels of its node. By default, there are none.
+
+    Examples:
+        >>> from mobula import tune
+        >>> tune.PlacementGroupFactory([{"CPU": 1}, {"CPU": 2, "GPU": 1}]).required_resources
+        {'CPU': 3.0, 'GPU': 1.0}
+    """
 
     bundle_label_selector: list[dict[str, str]] | None = None
     """For each of ``bundles``, the conditions on the labels of its node. It is None if there are no conditions."""

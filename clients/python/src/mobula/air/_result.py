@@ -83,7 +83,29 @@ def read_lines(location: Location) -> Iterator[Metrics]:
 @ray_keywords(refused={"metrics_dataframe": None})
 @dataclass
 class Result:
-    """The last metrics and the latest checkpoint of a run, or its error. ``path`` is the run's directory."""
+    """The outcome of a trial or of a training run.
+
+    Attributes:
+        metrics: the last report, with added columns such as ``training_iteration``.
+        checkpoint: the latest checkpoint, or None if none was reported.
+        error: the exception if the run has failed, or else None.
+        path: the directory of the run.
+        best_checkpoints: the checkpoints that are kept, each with the metrics that were reported with it.
+        return_value: what the training function of rank 0 returned. It is None for a trial.
+
+    Examples:
+        >>> from mobula import train
+        >>> def overfit():
+        ...     for epoch, loss in enumerate([0.9, 0.2, 0.5]):
+        ...         train.report({"loss": loss}, checkpoint=train.Checkpoint.from_dict({"epoch": epoch}))
+        >>> result = train.DataParallelTrainer(overfit).fit()
+        >>> result.metrics["loss"], result.checkpoint.to_dict()
+        (0.5, {'epoch': 2})
+        >>> result.get_best_checkpoint("loss", "min").to_dict()
+        {'epoch': 1}
+        >>> train.Result.from_path(result.path).metrics["loss"]
+        0.5
+    """
 
     metrics: Metrics
     checkpoint: Checkpoint | None = None

@@ -123,11 +123,27 @@ def report(
     checkpoint_dir_name: str | None = None,
     **named: object,
 ) -> None:
-    """Reports metrics, as a dict or as keywords, and optionally a checkpoint.
+    """Reports metrics, and optionally a checkpoint.
 
     If Tune has decided to stop the trial, the call does not return.
 
     Outside a trial or a training run it does nothing, so you can test the function by calling it directly.
+
+    Args:
+        metrics: a dict of metrics, which may be nested. A single number is reported as the metric ``_metric``.
+        checkpoint: a checkpoint, which is copied before the call returns. By default, there is none.
+        checkpoint_dir_name: the name of the copy. The default is ``checkpoint_`` and a counter. The copy replaces an
+            earlier checkpoint with the same name.
+        **named: further metrics, as in ``report(loss=0.1)``.
+
+    Examples:
+        >>> from mobula import tune
+        >>> def halve(config):
+        ...     for step in range(3):
+        ...         tune.report({"loss": 0.5**step})
+        >>> result = tune.Tuner(halve, run_config=tune.RunConfig(verbose=0)).fit()[0]
+        >>> result.metrics["loss"], result.metrics["training_iteration"]
+        (0.25, 3)
     """
     if checkpoint is not None and not isinstance(checkpoint, Checkpoint):
         raise TypeError(
@@ -144,10 +160,35 @@ def report(
 
 
 def get_checkpoint() -> Checkpoint | None:
-    """Returns the checkpoint to resume from, or None on a first start."""
+    """Returns the checkpoint to resume from, or None on a first start.
+
+    Examples:
+        >>> from mobula import train
+        >>> def next_epoch():
+        ...     checkpoint = train.get_checkpoint()
+        ...     return checkpoint.to_dict()["epoch"] + 1 if checkpoint else 0
+        >>> train.DataParallelTrainer(next_epoch).fit().return_value
+        0
+        >>> saved = train.Checkpoint.from_dict({"epoch": 4})
+        >>> train.DataParallelTrainer(next_epoch, resume_from_checkpoint=saved).fit().return_value
+        5
+    """
     return None if _current is None else _current.checkpoint
 
 
 def get_context() -> Context:
-    """Returns a description of the trial or the training worker in which the caller runs."""
+    """Returns a description of the trial or the training worker in which the caller runs.
+
+    Outside a training run, the caller is worker 0 of 1. So the same function also works when you call it directly.
+
+    Examples:
+        >>> from mobula import train
+        >>> def describe():
+        ...     context = train.get_context()
+        ...     return context.get_experiment_name(), context.get_world_rank(), context.get_world_size()
+        >>> train.DataParallelTrainer(describe, run_config=train.RunConfig(name="digits")).fit().return_value
+        ('digits', 0, 1)
+        >>> describe()
+        (None, 0, 1)
+    """
     return Context() if _current is None else _current.context

@@ -65,9 +65,27 @@ _UNCALLED_OF_CONFIG = (
 
 
 class Algorithm(Trainable):
-    """Trains policies in an environment.
+    """Trains policies in an environment. The ``build_algo`` of a configuration creates it.
 
     ``train`` runs one iteration. Tune can run an algorithm like any other Trainable.
+
+    Args:
+        config: a configuration, or a dict of settings. By default, all settings have their defaults.
+        env: the environment. By default, it is that of the configuration.
+
+    Examples:
+        >>> from mobula import rl
+        >>> config = rl.PPOConfig(env="CartPole-v1", num_env_runners=0, train_batch_size=128, num_epochs=1)
+        >>> algorithm = config.build_algo()
+        >>> algorithm.train()["training_iteration"]
+        1
+        >>> _ = algorithm.save("cartpole")
+        >>> algorithm.stop()
+        >>> restored = rl.Algorithm.from_checkpoint("cartpole")
+        >>> restored.train()["training_iteration"]
+        2
+        >>> restored.compute_single_action([0.0, 0.0, 0.1, 0.0], explore=False) in (0, 1)
+        True
     """
 
     config_class: ClassVar[type[AlgorithmConfig]] = AlgorithmConfig
@@ -280,9 +298,17 @@ class Algorithm(Trainable):
         prev_action: Action = None,
         prev_reward: float | None = None,
     ) -> Action:
-        """Returns the action for an observation or, with ``full_fetch``, the policy's whole output.
+        """Returns the action for an observation.
 
-        The previous step's data has no effect.
+        Args:
+            observation: an observation, as the environment gives it.
+            policy_id: the name of the policy. It is optional if there is only one.
+            explore: whether the action is drawn at random from the policy, or is greedy. The default is the setting
+                ``explore``.
+            full_fetch: with True, the result is a tuple of the action, an empty recurrent state, and details such as
+                "action_dist_inputs". The default is False.
+            prev_action: has no effect, because no network is recurrent.
+            prev_reward: has no effect, for the same reason.
         """
         result = self.get_policy(policy_id).compute_single_action(
             observation, explore=self.config.explore if explore is None else explore

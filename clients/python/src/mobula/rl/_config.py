@@ -40,20 +40,37 @@ _MERGED = (
 
 @dataclass(kw_only=True)
 class AlgorithmConfig:
-    """The settings of an algorithm, as attributes.
+    """The settings that all algorithms have, as attributes. Create a subclass, such as `PPOConfig`.
 
-    Each method that changes settings accepts any setting, and returns the configuration.
+    Each method that changes settings accepts any setting, and returns the configuration. The methods are ``training``,
+    ``environment``, ``env_runners``, ``evaluation``, ``multi_agent``, ``debugging`` and RLlib's other sections.
 
     Names are validated immediately. Values are validated when the algorithm is built, because until then they may be
     Tune search spaces.
+
+    Examples:
+        >>> from mobula import rl
+        >>> config = rl.PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=4).training(gamma=0.9)
+        >>> config.num_env_runners, config.gamma
+        (4, 0.9)
+
+        The methods also accept RLlib's older names. A setting that is a dict is merged, and not replaced:
+
+        >>> config = config.training(num_sgd_iter=5, model={"fcnet_hiddens": [64]})
+        >>> config.num_epochs, config.model["fcnet_hiddens"], config.model["fcnet_activation"]
+        (5, [64], 'tanh')
     """
 
     algorithm_name: ClassVar[str] = ""
 
     env: str | EnvCreator | None = None
+    """A Gymnasium id, a name from ``register_env``, or a class or function that takes the ``env_config``."""
     env_config: Settings = field(default_factory=dict)
+    """The argument of the environment's class or function. For a Gymnasium id, these are its keyword arguments."""
     observation_space: Space = None
+    """The space of observations. By default, it is the environment's."""
     action_space: Space = None
+    """The space of actions. By default, it is the environment's."""
     horizon: int | None = None
     """The number of steps after which an episode is truncated."""
     clip_rewards: bool | float | None = None
@@ -66,64 +83,106 @@ class AlgorithmConfig:
     their space.
     """
     clip_actions: bool = False
+    """Whether continuous actions are clipped to the bounds of their space, even without ``normalize_actions``."""
     action_mask_key: str = "action_mask"
+    """The key of a Dict observation that has the action mask. An action whose mask is 0 is never taken."""
     render_env: bool = False
+    """Whether runners call the environment's ``render`` at each step."""
 
     num_env_runners: int = 2
     """The number of actors that sample. With 0, the algorithm's own process samples."""
     num_envs_per_env_runner: int = 1
+    """The number of environments in each runner. They share each forward pass."""
     rollout_fragment_length: int | Literal["auto"] = "auto"
     """The number of steps that a runner samples in each environment per call."""
     batch_mode: Literal["truncate_episodes", "complete_episodes"] = "truncate_episodes"
+    """Whether a runner may return in the middle of an episode, or returns only complete episodes."""
     observation_filter: Literal["NoFilter", "MeanStdFilter"] = "NoFilter"
+    """With "MeanStdFilter", observations are normalized by their running mean and standard deviation."""
     env_to_module_connector: Callable[..., object] | None = None
+    """A function that returns `FlattenObservations`, `MeanStdFilter`, or a list of them."""
     explore: bool = True
+    """Whether actions are drawn at random from the policy. With False, they are greedy."""
     exploration_config: Settings = field(default_factory=dict)
+    """The older settings of exploration. DQN reads its schedule of ``epsilon`` from them, if they are given."""
 
     num_cpus_per_env_runner: float = 1
+    """The CPUs that each runner reserves."""
     num_gpus_per_env_runner: float = 0
+    """The GPUs that each runner reserves for its environment. The runner's network stays on the CPU."""
     custom_resources_per_env_runner: Mapping[str, float] = field(default_factory=dict)
+    """The custom resources that each runner reserves."""
     num_cpus_for_main_process: float | Literal["auto"] = "auto"
     """With "auto", the learner has one thread, and in a trial it shares the runners' CPUs."""
     num_gpus: float = 0
+    """A number from 0 to 1. Above 0, the learner's network is on a GPU."""
     placement_strategy: str = "PACK"
+    """The strategy of a trial's placement group."""
 
     gamma: float = 0.99
+    """The discount factor, from 0 to 1."""
     lr: Schedule = 0.001
+    """The learning rate. It is a number, or a schedule such as ``[[0, 1e-3], [100_000, 1e-4]]`` over sampled steps."""
     lr_schedule: Schedule | None = None
+    """The older way to give a schedule. If it is set, it replaces ``lr``."""
     adam_epsilon: float = 1e-8
+    """The term that the Adam optimizer adds to its denominator."""
     grad_clip: float | None = None
+    """The limit of the gradient. With None, the gradient is not clipped."""
     grad_clip_by: Literal["global_norm", "value"] = "global_norm"
+    """Whether ``grad_clip`` limits the norm of the whole gradient, or each of its values."""
     train_batch_size: int = 32
+    """The number of steps that one round of training learns from."""
     model: Settings = field(default_factory=lambda: copy.deepcopy(MODEL_DEFAULTS))
+    """The settings of the network, which are the fields of `DefaultModelConfig`."""
     rl_module_spec: RLModuleSpec | MultiRLModuleSpec | None = None
+    """Your own network, or one for each policy. By default, the built-in network is used."""
     framework_str: str = "torch"
     """The framework of custom networks. It does not affect the built-in networks."""
 
     policies: Collection[PolicyID] = (DEFAULT_POLICY_ID,)
     """The names of the policies, or a dict from names to PolicySpecs."""
     policy_mapping_fn: Callable[..., PolicyID] | None = None
+    """A function of an agent's id and the episode, which returns the name of the agent's policy."""
     policies_to_train: Collection[PolicyID] | None = None
+    """The names of the policies that learn. By default, all policies learn."""
     algorithm_config_overrides_per_module: Mapping[PolicyID, Settings] = field(default_factory=dict)
+    """The settings that differ for single policies, by the name of the policy."""
 
     evaluation_interval: int | None = None
+    """The number of iterations between evaluations. With None, only ``evaluate`` runs one."""
     evaluation_duration: int = 10
+    """The length of an evaluation, in ``evaluation_duration_unit``."""
     evaluation_duration_unit: Literal["episodes", "timesteps"] = "episodes"
+    """What ``evaluation_duration`` counts."""
     evaluation_num_env_runners: int = 0
+    """The number of further runners that evaluate. With 0, the algorithm's own process evaluates."""
     evaluation_config: Settings | None = field(default_factory=dict)
+    """The settings that differ during evaluation, such as ``{"explore": False}``."""
     in_evaluation: bool = False
+    """Is True in the configuration of the runners that evaluate. The algorithm sets it."""
 
     min_time_s_per_iteration: float | None = None
+    """An iteration continues until it has taken this many seconds."""
     min_sample_timesteps_per_iteration: int = 0
+    """An iteration continues until it has sampled this many steps."""
     metrics_num_episodes_for_smoothing: int = 100
+    """Metrics such as ``episode_return_mean`` cover at least this many of the latest episodes."""
     callbacks_class: type[RLlibCallback] | Sequence[type[RLlibCallback]] | None = None
+    """A subclass of `RLlibCallback`, or a list of them."""
     callback_functions: Settings = field(default_factory=dict)
+    """Functions by the name of their event. The method ``callbacks`` sets them."""
     log_level: str = "WARN"
+    """The level of the logger "mobula.rl"."""
     seed: int | None = None
+    """The seed of all random generators, which makes a run reproducible on one machine."""
 
     restart_failed_env_runners: bool = True
+    """Whether a runner restarts after its process or its node has died."""
     max_num_env_runner_restarts: int = 1000
+    """How often each runner may restart."""
     restart_failed_sub_environments: bool = False
+    """Whether an environment that raises an exception is recreated. With False, ``train`` raises the exception."""
     env_runner_health_probe_timeout_s: float = 120.0
     """How long runners may wait for their resources."""
     sample_timeout_s: float | None = 1800.0

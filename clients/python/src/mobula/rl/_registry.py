@@ -38,6 +38,14 @@ def register_env(name: str, env_creator: EnvCreator) -> None:
     """Registers a function that creates an environment from its ``env_config``.
 
     A name that the driver registers, before or after ``init``, is available to all tasks and trials of its job.
+
+    Examples:
+        >>> import gymnasium
+        >>> from mobula import rl
+        >>> rl.register_env("short", lambda config: gymnasium.make("CartPole-v1", max_episode_steps=config["steps"]))
+        >>> algorithm = rl.PPOConfig(env="short", env_config={"steps": 5}, num_env_runners=0).build_algo()
+        >>> algorithm.evaluate()["env_runners"]["episode_len_mean"]
+        5.0
     """
     registry.add("environment", name, env_creator)
 

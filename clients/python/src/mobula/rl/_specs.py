@@ -39,12 +39,17 @@ class DefaultModelConfig(_Spec):
     """
 
     fcnet_hiddens: Sequence[int] = (256, 256)
+    """The number of units in each dense layer."""
     fcnet_activation: str | None = "tanh"
+    """The activation of the dense layers, which is "tanh", "relu", "elu" or "silu". None means no activation."""
     conv_filters: Sequence[Sequence[int | Sequence[int]]] | None = None
     """For each convolution: channels, kernel and stride."""
     conv_activation: str | None = "relu"
+    """The activation of the convolutions."""
     head_fcnet_hiddens: Sequence[int] = ()
+    """The number of units in each hidden layer of the heads."""
     head_fcnet_activation: str | None = "relu"
+    """The activation of those layers."""
     vf_share_layers: bool = True
     """Whether the action head and the value head share their layers."""
     free_log_std: bool = False
@@ -54,7 +59,9 @@ class DefaultModelConfig(_Spec):
     use_lstm: bool = False
     """Recurrent networks are not supported."""
     custom_model: str | type | None = None
+    """A subclass of ``TorchModelV2``, or a name from ``register_model``. It replaces the built-in network."""
     custom_model_config: Settings = field(default_factory=dict)
+    """The settings of the ``custom_model``."""
 
 
 MODEL_DEFAULTS = vars(DefaultModelConfig())

@@ -24,9 +24,27 @@ class DataConfig:
     """Selects the datasets that are split among the workers, in parts of equal length.
 
     Every worker reads the other datasets in full.
+
+    Examples:
+        Each of two workers reads half of the training set, and the whole validation set:
+
+        >>> import mobula
+        >>> from mobula import data, train
+        >>> def count_rows():
+        ...     return [len(list(train.get_dataset_shard(name).iter_rows())) for name in ("train", "validation")]
+        >>> _ = mobula.init(num_cpus=2)
+        >>> trainer = train.DataParallelTrainer(
+        ...     count_rows,
+        ...     datasets={"train": data.range(100), "validation": data.range(10)},
+        ...     dataset_config=train.DataConfig(datasets_to_split=["train"]),
+        ...     scaling_config=train.ScalingConfig(num_workers=2),
+        ... )
+        >>> trainer.fit().return_value
+        [50, 10]
     """
 
     datasets_to_split: Literal["all"] | Sequence[str] = "all"
+    """The names of the datasets that are split, or "all"."""
     execution_options: ExecutionOptions | Mapping[str, ExecutionOptions] | None = None
     """The limits of the datasets' runs, for all datasets or by name. A dataset without such options keeps its own."""
     dataset_checkpoint_configs: Mapping[str, DatasetCheckpointConfig] | None = field(default=None, kw_only=True)

@@ -169,12 +169,30 @@ def report(
     delete_local_checkpoint_after_upload: bool | None = None,
     **named: object,
 ) -> None:
-    """Reports metrics, as a dict or as keywords, and optionally a checkpoint.
+    """Reports metrics, and optionally a checkpoint.
 
     Every rank must call it the same number of times, and each call waits for the other ranks. The metrics of the run
-    are those of rank 0. The directories of all ranks are merged into one checkpoint. If several ranks have a file with
-    the same name, the lowest rank's file is kept. In a Tune trial, the function reports to Tune. Elsewhere it does
-    nothing.
+    are those of rank 0. In a Tune trial, the function reports to Tune. Elsewhere it does nothing.
+
+    Args:
+        metrics: a dict of metrics. Tensors in it are converted to numbers or lists.
+        checkpoint: this rank's checkpoint, which is copied before the call returns. By default, there is none. The
+            directories of all ranks are merged into one checkpoint. If several ranks have a file with the same name,
+            the lowest rank's file is kept.
+        checkpoint_dir_name: the name of the stored checkpoint. The default is ``checkpoint_`` and the time.
+        checkpoint_upload_mode: SYNC (the default) or ASYNC. The mode only sets the default of the next argument.
+        delete_local_checkpoint_after_upload: whether the reported directory is deleted once it is stored. By default,
+            it is deleted only with ASYNC.
+        **named: the metrics as keywords, if ``metrics`` is not given.
+
+    Examples:
+        >>> from mobula import train
+        >>> def train_func():
+        ...     for epoch in range(3):
+        ...         train.report({"loss": 0.5**epoch}, checkpoint=train.Checkpoint.from_dict({"epoch": epoch}))
+        >>> result = train.DataParallelTrainer(train_func).fit()
+        >>> result.metrics["loss"], result.checkpoint.to_dict()
+        (0.25, {'epoch': 2})
     """
     if checkpoint and checkpoint_upload_mode is CheckpointUploadMode.NO_UPLOAD:
         raise unsupported("CheckpointUploadMode.NO_UPLOAD", "a checkpoint is always copied to the storage of the run")
@@ -247,12 +265,25 @@ def get_all_reported_checkpoints(
 
 
 def get_dataset_shard(dataset_name: str | None = None, state_dict: Mapping[str, object] | None = None) -> DataIterator:
-    """Returns this worker's shard of one of the trainer's ``datasets``.
+    """Returns this worker's part of one of the trainer's ``datasets``.
 
-    The name is optional if there is only one. Raises KeyError.
+    Args:
+        dataset_name: the dataset's key in ``datasets``. It is optional if there is only one dataset.
+        state_dict: a result of `DataIterator.state_dict`. The first pass then continues that epoch. All workers must
+            give the same dict. By default, the first pass starts a new epoch.
 
-    With a ``state_dict`` from `DataIterator.state_dict`, the shard's first pass continues that epoch. All workers must
-    give the same dict.
+    Returns:
+        An iterator with methods such as ``iter_batches`` and ``iter_torch_batches``. Each pass over it is one epoch.
+
+    Raises:
+        KeyError: the trainer has no such dataset.
+
+    Examples:
+        >>> from mobula import data, train
+        >>> def batch_sizes():
+        ...     return [len(batch["id"]) for batch in train.get_dataset_shard("train").iter_batches(batch_size=4)]
+        >>> train.DataParallelTrainer(batch_sizes, datasets={"train": data.range(10)}).fit().return_value
+        [4, 4, 2]
     """
     shards = session.shards if (session := _current()) else {}
     if dataset_name is None and len(shards) == 1:

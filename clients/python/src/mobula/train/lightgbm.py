@@ -93,11 +93,37 @@ def _boost(config: Metrics) -> None:
 
 
 class LightGBMTrainer(BoostingTrainer):
-    """A DataParallelTrainer whose workers boost one model together, each on its own rows.
+    """Trains one model of LightGBM on the rows of all workers. It is a DataParallelTrainer.
 
-    Without train_loop_per_worker, it calls ``lightgbm.train`` with params and the further keywords. It trains on
-    ``datasets["train"]`` until the model has num_boost_round rounds, evaluates on every dataset, and saves checkpoints
-    as the CheckpointConfig says. The keyword ``lightgbm_config`` takes a `LightGBMConfig`.
+    Without a training function, it calls ``lightgbm.train`` on ``datasets["train"]``. It then evaluates the model on
+    every dataset, and reports metrics such as "train-l2". It saves a checkpoint at the end, and whenever the
+    CheckpointConfig says.
+
+    Args:
+        train_loop_per_worker: your own training function, which takes ``train_loop_config`` or no argument. By default,
+            the built-in function runs. With your own, do not pass ``label_column``, ``params`` or ``num_boost_round``.
+        train_loop_config: a dict of which each worker gets a copy. By default, it is empty.
+        scaling_config: how many workers there are, and their resources. The default is one worker with one CPU.
+        run_config: where results go, which checkpoints are kept, and how often the group may fail. The default is
+            ``RunConfig()``.
+        datasets: the datasets by name. The built-in function needs one with the name "train".
+        dataset_config: which datasets are split among the workers. By default, all are split.
+        resume_from_checkpoint: a checkpoint whose model is trained further. By default, a new model is trained.
+        metadata: what ``get_context().get_metadata()`` returns. The default is an empty dict.
+        label_column: the column to predict, which the built-in function needs. All other columns are features.
+        params: the parameters of LightGBM. By default, it uses its own defaults.
+        num_boost_round: the total number of rounds, including those of a checkpoint. The default is 10.
+        **train_kwargs: further arguments of ``lightgbm.train``. The keyword ``lightgbm_config`` takes a
+            `LightGBMConfig`.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.train.lightgbm import LightGBMTrainer
+        >>> rows = data.from_items([{"x": x, "y": x // 50} for x in range(100)])
+        >>> params = {"num_threads": 1, "verbosity": -1}
+        >>> result = LightGBMTrainer(datasets={"train": rows}, label_column="y", params=params, num_boost_round=5).fit()
+        >>> LightGBMTrainer.get_model(result.checkpoint).current_iteration()
+        5
     """
 
     _backend_keyword = "lightgbm_config"

@@ -6,17 +6,17 @@ from mobula import tune
 results = tune.Tuner(lambda config: {"loss": config["x"] ** 2}, param_space={"x": tune.grid_search([-1, 0, 1])}).fit()
 results.get_best_result("loss", "min").config
 ```
-
-| Step | Where |
-|---|---|
-| the arguments become a plan | `_tuner`, `_run`, `_registry`, `_plan` |
-| the driver's loop | `_experiment`, `_runner` |
-| its inputs | trials come from `_generator` and `search`, processes from `_pool`, decisions from `schedulers` |
-| a trial's process | `_host`, `_function`, `_trainable` |
-| what is written | `_files`, `_tensorboard` |
-| what is restored | `_journal` and `_snapshot`, in the order that `_commit` gives |
-| what is shown and returned | `_display`, `_reporter`, `_errors`, `_analysis` |
 """
+
+# The modules, in the order in which an experiment uses them:
+#
+# * `_tuner`, `_run`, `_registry` and `_plan` turn the arguments into a plan.
+# * `_experiment` and `_runner` are the driver's loop. It gets trials from `_generator` and `search`, processes from
+#   `_pool`, and decisions from `schedulers`.
+# * `_host`, `_function` and `_trainable` run in a trial's process.
+# * `_files` and `_tensorboard` write the results.
+# * `_journal` and `_snapshot` write what is restored, in the order that `_commit` gives.
+# * `_display`, `_reporter`, `_errors` and `_analysis` show and return the results.
 
 from mobula.air import (
     Checkpoint,

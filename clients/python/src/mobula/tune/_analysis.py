@@ -230,7 +230,29 @@ class ExperimentAnalysis:
 
 
 class ResultGrid:
-    """The Results of an experiment, one for each trial, in the order in which the trials were created."""
+    """The Results of an experiment, one for each trial, in the order in which the trials were created.
+
+    ``Tuner.fit`` returns it. It supports ``len``, indexing and iteration.
+
+    Args:
+        experiment_analysis: the experiment. To read an earlier one, pass ``ExperimentAnalysis(directory)``.
+
+    Examples:
+        >>> from mobula import tune
+        >>> results = tune.Tuner(
+        ...     lambda config: {"loss": config["x"] ** 2},
+        ...     param_space={"x": tune.grid_search([-2, 1])},
+        ...     run_config=tune.RunConfig(verbose=0),
+        ... ).fit()
+        >>> [result.metrics["loss"] for result in results], results.num_errors
+        ([4, 1], 0)
+        >>> results.get_dataframe()[["config/x", "loss"]]
+           config/x  loss
+        0        -2     4
+        1         1     1
+        >>> len(tune.ResultGrid(tune.ExperimentAnalysis(results.experiment_path)))
+        2
+    """
 
     def __init__(self, experiment_analysis: ExperimentAnalysis) -> None:
         self._experiment_analysis = experiment_analysis
@@ -240,9 +262,31 @@ class ResultGrid:
     def get_best_result(
         self, metric: str | None = None, mode: str | None = None, scope: str = "last", filter_nan_and_inf: bool = True
     ) -> Result:
-        """Returns the result of the only trial, or of ``ExperimentAnalysis.get_best_trial``.
+        """Returns the result of the best trial. If there is only one trial, it returns that trial's result.
 
-        Raises RuntimeError if no trial has a value.
+        Args:
+            metric: the metric that ranks the trials. The default is that of the TuneConfig.
+            mode: "min" or "max". The default is that of the TuneConfig.
+            scope: which value of a trial counts. It is the "last" (the default), the best of "all", or one of the means
+                "avg", "last-5-avg" and "last-10-avg".
+            filter_nan_and_inf: whether trials with an infinite value are left out. The default is True. Trials with NaN
+                are always left out.
+
+        Raises:
+            ValueError: the metric or the mode is not known.
+            RuntimeError: no trial has a value.
+
+        Examples:
+            >>> from mobula import tune
+            >>> def replay(config):
+            ...     for loss in config["losses"]:
+            ...         tune.report({"loss": loss})
+            >>> space = {"losses": tune.grid_search([[1, 5], [3, 2]])}
+            >>> results = tune.Tuner(replay, param_space=space, run_config=tune.RunConfig(verbose=0)).fit()
+            >>> results.get_best_result("loss", "min").config
+            {'losses': [3, 2]}
+            >>> results.get_best_result("loss", "min", scope="all").config
+            {'losses': [1, 5]}
         """
         analysis = self._experiment_analysis
         if len(self) == 1:
@@ -253,7 +297,14 @@ class ResultGrid:
         return self[analysis.trials.index(trial)]
 
     def get_dataframe(self, filter_metric: str | None = None, filter_mode: str | None = None) -> pandas.DataFrame:
-        """Returns a row for each trial that has reported: its last result, or its best by a metric."""
+        """Returns a row for each trial that has reported. The columns of the configuration begin with "config/".
+
+        By default, a row is the trial's last result. The table needs pandas.
+
+        Args:
+            filter_metric: makes each row the trial's best result by this metric.
+            filter_mode: "min" or "max". If only one of the two arguments is given, the TuneConfig supplies the other.
+        """
         return self._experiment_analysis.dataframe(filter_metric, filter_mode)
 
     @property

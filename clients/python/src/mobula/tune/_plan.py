@@ -39,18 +39,34 @@ class TuneConfig:
     """How configurations are chosen and trials are run.
 
     Attributes:
-        mode: "min" or "max".
-        metric: the metric to optimize. Write "a/b" for a nested metric.
-        search_alg: a searcher or its name; by default grid and random search.
-        scheduler: a scheduler or its name; by default every trial runs to its end.
-        num_samples: how often the space is sampled. Each sample runs the whole grid. With -1, sampling continues until
-            the experiment is stopped.
-        max_concurrent_trials: how many trials run at a time; by default as many as fit.
-        time_budget_s: all trials are stopped after this time.
-        reuse_actors: whether a process is reused for further trials.
-        trial_name_creator: returns the name of a trial.
-        trial_dirname_creator: returns the name of its directory.
-        chdir_to_trial_dir: whether a trial's working directory is the directory of its results.
+        mode: "min" or "max". By default, there is none, and ``get_best_result`` needs it as an argument.
+        metric: the metric to optimize. Write "a/b" for a nested metric. If only ``mode`` is set, the metric is the
+            single number that a trial returns or reports.
+        search_alg: a searcher, or its name such as "optuna". The default is grid and random search.
+        scheduler: a scheduler, or its name such as "asha". By default, every trial runs to its end.
+        num_samples: how often the space is sampled. The default is 1. Each sample runs the whole grid. With -1,
+            sampling continues until the experiment is stopped.
+        max_concurrent_trials: how many trials run at a time. By default, as many run as fit.
+        time_budget_s: the seconds after which all trials are stopped. By default, there is no limit.
+        reuse_actors: whether a process is reused for further trials. The default is False.
+        trial_name_creator: a function that returns the name of a trial. By default, the name has the trainable's name
+            and the trial's id.
+        trial_dirname_creator: a function that returns the name of a trial's directory. By default, that name also has
+            the values that vary.
+        chdir_to_trial_dir: whether a trial's working directory is the directory of its results. The default is True.
+
+    Examples:
+        Two samples of a grid with two values are four trials:
+
+        >>> from mobula import tune
+        >>> results = tune.Tuner(
+        ...     lambda config: {"loss": config["depth"] + config["noise"]},
+        ...     param_space={"depth": tune.grid_search([1, 2]), "noise": tune.uniform(0, 0.1)},
+        ...     tune_config=tune.TuneConfig(metric="loss", mode="min", num_samples=2),
+        ...     run_config=tune.RunConfig(verbose=0),
+        ... ).fit()
+        >>> len(results), results.get_best_result().config["depth"]
+        (4, 1)
     """
 
     mode: str | None = None

@@ -125,9 +125,22 @@ def _wrapped(trainable: Any, refs: Mapping[str, mobula.ObjectRef[Any]]) -> Any:
 
 
 def with_parameters(trainable: T | None = None, /, **parameters: object) -> T:
-    """Returns a trainable whose function, or ``setup``, also gets these arguments.
+    """Returns a trainable that gets further arguments, such as its training data.
 
-    They are stored once, and arrays are shared read-only.
+    Each value is stored once for all trials, and arrays are shared read-only.
+
+    Args:
+        trainable: a function, or a subclass of `Trainable`.
+        **parameters: the arguments. The function, or the class's ``setup``, gets them after the configuration.
+
+    Examples:
+        >>> from mobula import tune
+        >>> def objective(config, values):
+        ...     return {"total": config["factor"] * sum(values)}
+        >>> trainable = tune.with_parameters(objective, values=[1, 2, 3])
+        >>> results = tune.Tuner(trainable, param_space={"factor": 10}, run_config=tune.RunConfig(verbose=0)).fit()
+        >>> results[0].metrics["total"]
+        60
     """
     # Otherwise that keyword is one of the arguments.
     given: Any = parameters.pop("trainable", None) if trainable is None else trainable
@@ -137,9 +150,20 @@ def with_parameters(trainable: T | None = None, /, **parameters: object) -> T:
 
 
 def with_resources(trainable: Tunable, resources: Resources) -> Runnable:
-    """Returns a trainable whose trials hold these resources.
+    """Returns a trainable whose trials reserve these resources instead of one CPU.
 
-    They are given as ``{"cpu": 2, "gpu": 0.5}``, bundles, or a function of the configuration.
+    Args:
+        trainable: a function, a subclass of `Trainable`, a trainer or a registered name.
+        resources: a dict such as ``{"cpu": 2, "gpu": 0.5}``, a `PlacementGroupFactory`, a ScalingConfig, or a function
+            that returns one of those for a configuration. A dict that omits "cpu" reserves no CPU.
+
+    Examples:
+        >>> from mobula import tune
+        >>> def objective(config):
+        ...     return tune.get_context().get_trial_resources().required_resources
+        >>> trainable = tune.with_resources(objective, {"cpu": 0.5})
+        >>> tune.Tuner(trainable, run_config=tune.RunConfig(verbose=0)).fit()[0].metrics["CPU"]
+        0.5
     """
     wrapped: Any = _wrapped(_runnable(trainable), {})
     wrapped._resources = resources if callable(resources) else _bundles(resources)

@@ -39,18 +39,54 @@ _RESUMES = {
 
 
 class Options(TypedDict, total=False):
-    """The options of ``run``. Those without a comment are fields of TuneConfig, RunConfig or FailureConfig."""
+    """The options of ``run``, ``run_experiments`` and ``Experiment``. Each of them is optional.
 
-    config: Space | None  # the search space
-    resources_per_trial: Resources | None  # as with_resources
-    restore: StrPath | None  # a checkpoint from which trials start
-    # True, or "AUTO" if there may be nothing to resume; "AUTO+ERRORED" and the like for failed trials
+    Attributes:
+        config: the search space. By default, the configuration is empty.
+        resources_per_trial: the resources of a trial, as for ``with_resources``. The default is one CPU.
+        restore: the directory of a checkpoint from which every new trial starts.
+        resume: True continues the experiment with this name, and "AUTO" starts it if there is nothing to continue.
+            "AUTO+ERRORED" also resumes failed trials, and "AUTO+RESTART_ERRORED" restarts them from the beginning.
+            With "_ONLY" after either, unfinished trials do not continue. By default, a new experiment starts.
+        raise_on_failed_trial: whether a failed trial raises TuneError at the end. The default is True.
+        checkpoint_freq: the older name of ``CheckpointConfig.checkpoint_frequency``.
+        checkpoint_at_end: as in `CheckpointConfig`, but the default is False.
+        keep_checkpoints_num: the older name of ``CheckpointConfig.num_to_keep``.
+        checkpoint_score_attr: the metric that ranks checkpoints. Write "min-loss" if a lower loss is better.
+        metric: as in `TuneConfig`.
+        mode: as in `TuneConfig`.
+        num_samples: as in `TuneConfig`.
+        search_alg: as in `TuneConfig`.
+        scheduler: as in `TuneConfig`.
+        max_concurrent_trials: as in `TuneConfig`.
+        time_budget_s: as in `TuneConfig`.
+        reuse_actors: as in `TuneConfig`.
+        trial_name_creator: as in `TuneConfig`.
+        trial_dirname_creator: as in `TuneConfig`.
+        chdir_to_trial_dir: as in `TuneConfig`.
+        stop: as in `RunConfig`.
+        storage_path: as in `RunConfig`.
+        storage_filesystem: as in `RunConfig`.
+        local_dir: as in `RunConfig`.
+        checkpoint_config: a `CheckpointConfig`, or a dict of its fields.
+        sync_config: as in `RunConfig`.
+        verbose: as in `RunConfig`.
+        progress_reporter: as in `RunConfig`.
+        log_to_file: as in `RunConfig`.
+        callbacks: as in `RunConfig`.
+        max_failures: as in `FailureConfig`.
+        fail_fast: as in `FailureConfig`.
+    """
+
+    config: Space | None
+    resources_per_trial: Resources | None
+    restore: StrPath | None
     resume: bool | str | None
-    raise_on_failed_trial: bool  # by default True
-    checkpoint_freq: int  # this and the next three are fields of CheckpointConfig by older names
+    raise_on_failed_trial: bool
+    checkpoint_freq: int
     checkpoint_at_end: bool
     keep_checkpoints_num: int | None
-    checkpoint_score_attr: str | None  # "min-loss" if less is better
+    checkpoint_score_attr: str | None
     metric: str | None
     mode: str | None
     num_samples: int
@@ -113,9 +149,23 @@ class Experiment:
 def run(
     run_or_experiment: Tunable | Experiment, name: str | None = None, **options: Unpack[Options]
 ) -> ExperimentAnalysis:
-    """Runs an experiment, as ``Tuner.fit``.
+    """Runs an experiment, as ``Tuner.fit`` does. This is the older form of the API.
 
-    Raises TuneError if a trial has failed, unless raise_on_failed_trial is False.
+    Args:
+        run_or_experiment: a trainable as for `Tuner`, or an `Experiment`.
+        name: the directory of the experiment below ``storage_path``. The default is the trainable's name and the time.
+        **options: the keys of `Options`.
+
+    Raises:
+        TuneError: a trial has failed, and ``raise_on_failed_trial`` is not False.
+
+    Examples:
+        >>> from mobula import tune
+        >>> def objective(config):
+        ...     tune.report(loss=config["x"] ** 2)
+        >>> space = {"x": tune.grid_search([-2, 1])}
+        >>> tune.run(objective, config=space, metric="loss", mode="min", verbose=0).best_config
+        {'x': 1}
     """
     analysis = _conduct(run_or_experiment, name, dict(options))
     _raise_failures(analysis.trials, analysis.trials if _raises(run_or_experiment, options) else [])

@@ -53,9 +53,33 @@ class Saved:
 class Trainable:
     """The base class for training that runs in steps, and can be saved between steps.
 
-    A subclass defines
-    ``setup`` and ``step``, and for checkpoints ``save_checkpoint`` and ``load_checkpoint``. Tune or your own code calls
-    ``train``, ``save``, ``restore`` and ``stop``.
+    A subclass defines ``setup`` and ``step``. For checkpoints, it also defines ``save_checkpoint`` and
+    ``load_checkpoint``. Tune or your own code calls ``train``, ``save``, ``restore`` and ``stop``.
+
+    Args:
+        config: the configuration, which is passed to ``setup``. The default is an empty dict.
+
+    Examples:
+        >>> from mobula import tune
+        >>> class Counter(tune.Trainable):
+        ...     def setup(self, config):
+        ...         self.total = 0
+        ...
+        ...     def step(self):
+        ...         self.total += self.config["increment"]
+        ...         return {"total": self.total}
+        ...
+        ...     def save_checkpoint(self, checkpoint_dir):
+        ...         return {"total": self.total}
+        ...
+        ...     def load_checkpoint(self, checkpoint):
+        ...         self.total = checkpoint["total"]
+        >>> run_config = tune.RunConfig(stop={"training_iteration": 3}, verbose=0)
+        >>> result = tune.Tuner(Counter, param_space={"increment": 2}, run_config=run_config).fit()[0]
+        >>> counter = Counter({"increment": 10})
+        >>> counter.restore(result.checkpoint)
+        >>> counter.train()["total"]
+        16
     """
 
     def __init_subclass__(cls, **options: object) -> None:

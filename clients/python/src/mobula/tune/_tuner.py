@@ -35,7 +35,27 @@ def _completed(run: RunConfig, of_trainer: RunConfig) -> RunConfig:
 class Tuner:
     """An experiment, which runs a trainable with configurations from a search space.
 
-    The trainable is a function, a Trainable class, a trainer or a registered name.
+    Args:
+        trainable: what each trial runs. It is a function that takes the configuration, a subclass of `Trainable`, a
+            trainer of ``mobula.train``, or a registered name such as "PPO".
+        param_space: a dict of constants and of values that vary, such as ``tune.uniform(0, 1)``. It may be nested, or
+            be a configuration of ``mobula.rl``. By default, the configuration is empty.
+        tune_config: the metric, the number of samples, the searcher and the scheduler. By default, the grid runs once.
+        run_config: the storage, the stopping conditions and the callbacks. The default is ``RunConfig()``. The
+            ``run_config`` of a trainer supplies the settings that this one leaves at their defaults.
+
+    Examples:
+        >>> from mobula import tune
+        >>> def objective(config):
+        ...     return {"loss": (config["x"] - 2) ** 2}
+        >>> tuner = tune.Tuner(
+        ...     objective,
+        ...     param_space={"x": tune.grid_search([1, 2, 3])},
+        ...     tune_config=tune.TuneConfig(metric="loss", mode="min"),
+        ...     run_config=tune.RunConfig(verbose=0),
+        ... )
+        >>> tuner.fit().get_best_result().config
+        {'x': 2}
     """
 
     def __init__(
@@ -84,7 +104,17 @@ class Tuner:
 
     @classmethod
     def can_restore(cls, path: StrPath, storage_filesystem: object = None) -> bool:
-        """Reports whether a directory contains an experiment."""
+        """Reports whether a directory contains an experiment.
+
+        Args:
+            path: the directory or URI of the experiment, which is ``storage_path/name``.
+            storage_filesystem: the pyarrow file system that contains ``path``. By default, the path determines it.
+
+        Examples:
+            >>> from mobula import tune
+            >>> tune.Tuner.can_restore("results/never_started")
+            False
+        """
         directory = locate(path, storage_filesystem)
         return (directory / _settings.FILE).is_file() and bool(_journal.events(directory))
 
@@ -101,18 +131,36 @@ class Tuner:
     ) -> Tuner:
         """Restores an experiment from its directory, so that ``fit`` continues it.
 
-        It reads pickles, so the directory must be trusted.
+        Finished trials are not repeated. The method reads pickles, so the directory must be trusted.
 
         Args:
             path: the directory or URI of the experiment, which may have been moved.
             trainable: the trainable that the experiment ran.
             resume_unfinished: whether unfinished trials resume from their latest checkpoints, and the remaining trials
-                are created.
-            resume_errored: whether failed trials resume from their latest checkpoints.
-            restart_errored: whether failed trials restart from the beginning.
+                are created. The default is True.
+            resume_errored: whether failed trials resume from their latest checkpoints. The default is False.
+            restart_errored: whether failed trials restart from the beginning. The default is False.
             param_space: the same search space again. It is needed if the space has refs or other objects that did not
-                outlive the earlier program.
-            storage_filesystem: the pyarrow file system that contains ``path``.
+                outlive the earlier program. By default, the stored space is used.
+            storage_filesystem: the pyarrow file system that contains ``path``. By default, the path determines it.
+
+        Raises:
+            TuneError: the directory has no experiment, or its settings cannot be read.
+
+        Examples:
+            The trial fails after its first checkpoint, and resumes from that checkpoint in the restored experiment:
+
+            >>> from mobula import tune
+            >>> def fail_once(config):
+            ...     if tune.get_checkpoint() is None:
+            ...         tune.report({"resumed": False}, checkpoint=tune.Checkpoint.from_dict({}))
+            ...         raise RuntimeError("a simulated failure")
+            ...     tune.report({"resumed": True})
+            >>> run_config = tune.RunConfig(name="first", storage_path="results", verbose=0)
+            >>> tune.Tuner(fail_once, run_config=run_config).fit().num_errors
+            1
+            >>> tune.Tuner.restore("results/first", fail_once, resume_errored=True).fit()[0].metrics["resumed"]
+            True
         """
         directory = locate(path, storage_filesystem)
         if not cls.can_restore(directory.path, directory.filesystem):

@@ -23,19 +23,34 @@ _FRAGMENT = 10
 
 @dataclass(kw_only=True)
 class A3CConfig(ActorCriticConfig):
-    """The settings of A3C.
+    """The settings of Asynchronous Advantage Actor-Critic.
 
-    A gradient is computed from ``rollout_fragment_length`` steps in each environment of a runner.
+    It also has the settings of `ActorCriticConfig` and `AlgorithmConfig`.
+
+    Examples:
+        An iteration lasts five seconds by default. This one lasts 100 steps instead:
+
+        >>> from mobula import rl
+        >>> config = rl.A3CConfig().environment("CartPole-v1").env_runners(num_env_runners=0)
+        >>> algorithm = config.training(train_batch_size=100, min_time_s_per_iteration=0).build_algo()
+        >>> algorithm.train()["num_env_steps_sampled_lifetime"]
+        100
     """
 
     algorithm_name: ClassVar[str] = "A3C"
 
     lr: Schedule = 1e-4
+    """The learning rate, or its schedule."""
     rollout_fragment_length: int | Literal["auto"] = _FRAGMENT
+    """The number of steps in each environment from which a runner computes one gradient. The default is 10."""
     grad_clip: float | None = 40.0
+    """The limit of the gradient."""
     vf_loss_coeff: float = 0.5
+    """The weight of the value function's loss."""
     entropy_coeff: Schedule = 0.01
+    """The weight of the entropy bonus, or its schedule."""
     min_time_s_per_iteration: float | None = 5.0
+    """An iteration continues until it has taken this many seconds."""
 
 
 class Loss(NamedTuple):

@@ -22,10 +22,15 @@ class ActorCriticConfig(AlgorithmConfig):
     """The settings of algorithms that learn a distribution of actions and the value of observations."""
 
     use_gae: bool = True
+    """Whether advantages use generalized advantage estimation. False is the same as a ``lambda_`` of 1."""
     lambda_: float = 1.0
+    """The parameter of generalized advantage estimation, from 0 to 1. Lower values rely more on the value function."""
     vf_loss_coeff: float = 1.0
+    """The weight of the value function's loss."""
     entropy_coeff: Schedule = 0.0
+    """The weight of the entropy bonus, which encourages exploration. It may be a schedule."""
     entropy_coeff_schedule: Schedule | None = None
+    """The older way to give a schedule. If it is set, it replaces ``entropy_coeff``."""
 
     def validate(self) -> None:
         """Raises ValueError for an invalid value."""

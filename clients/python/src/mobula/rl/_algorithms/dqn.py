@@ -45,18 +45,35 @@ _EXPLORATION = {"initial_epsilon": 1.0, "final_epsilon": 0.02, "warmup_timesteps
 
 @dataclass(kw_only=True)
 class DQNConfig(AlgorithmConfig):
-    """The settings of DQN."""
+    """The settings of Deep Q-Networks, which need Discrete actions.
+
+    It also has the settings of `AlgorithmConfig`. Its ``train_batch_size`` is the number of transitions that each
+    update draws from the replay buffer.
+
+    Examples:
+        >>> from mobula import rl
+        >>> config = rl.DQNConfig().environment("CartPole-v1").reporting(min_sample_timesteps_per_iteration=100)
+        >>> config = config.training(replay_buffer_config={"capacity": 10_000}, epsilon=[[0, 1.0], [5000, 0.02]])
+        >>> config.build_algo().train()["num_env_steps_sampled_lifetime"]
+        100
+    """
 
     algorithm_name: ClassVar[str] = "DQN"
 
     num_env_runners: int = 0
+    """The number of actors that sample. With 0, the algorithm's own process samples."""
     lr: Schedule = 5e-4
+    """The learning rate, or its schedule."""
     grad_clip: float | None = 40.0
+    """The limit of the gradient."""
     min_sample_timesteps_per_iteration: int = 1000
+    """An iteration continues until it has sampled this many steps."""
     evaluation_config: Settings | None = field(default_factory=lambda: {"explore": False})
+    """The settings that differ during evaluation. By default, evaluation is greedy."""
     epsilon: Schedule = ((0, 1.0), (10_000, 0.05))
     """The fraction of random actions. The older ``exploration_config`` replaces it."""
     num_steps_sampled_before_learning_starts: int = 1000
+    """The number of steps that are sampled before the first update."""
     training_intensity: float | None = None
     """The number of transitions that are trained on per sampled step.
 
@@ -67,14 +84,26 @@ class DQNConfig(AlgorithmConfig):
     tau: float = 1.0
     """The fraction by which each update moves the target network towards the online network."""
     double_q: bool = True
+    """Whether the online network chooses the next action that the target network evaluates."""
     dueling: bool = True
+    """Whether the built-in network has separate heads for the value and the advantages."""
     hiddens: list[int] = field(default_factory=lambda: [256])
     """The layers of the heads, unless the model has ``head_fcnet_hiddens``."""
     n_step: int = 1
+    """The number of rewards that a target sums before it uses the estimated value."""
     td_error_loss_fn: Literal["huber", "mse"] = "huber"
+    """The loss of the temporal difference error."""
     replay_buffer_config: Settings = field(default_factory=_REPLAY.copy)
+    """The settings of the replay buffer.
+
+    "capacity" is the number of transitions, by default 50,000. "alpha" (0.6) is the exponent of the priorities, "beta"
+    (0.4) is the exponent of the importance weights, and "eps" (1e-6) is added to each priority. A "type" without
+    "Prioritized" in its name samples uniformly.
+    """
     prioritized_replay: bool = True
+    """Whether transitions with a greater error are drawn more often."""
     store_buffer_in_checkpoints: bool = False
+    """Whether checkpoints include the replay buffer."""
 
     def update_from_dict(self, config_dict: Mapping[str, Any]) -> Self:
         """Changes settings.

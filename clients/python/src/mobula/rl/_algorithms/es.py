@@ -38,24 +38,44 @@ _NOISE_SEED = 0
 
 @dataclass(kw_only=True)
 class ESConfig(AlgorithmConfig):
-    """The settings of ES. An iteration has at least ``episodes_per_batch`` episodes and ``train_batch_size`` steps."""
+    """The settings of Evolution Strategies.
+
+    It also has the settings of `AlgorithmConfig`. An iteration has at least ``episodes_per_batch`` episodes and
+    ``train_batch_size`` steps.
+
+    Examples:
+        >>> from mobula import rl
+        >>> config = rl.ESConfig().environment("CartPole-v1").env_runners(num_env_runners=0)
+        >>> config = config.training(episodes_per_batch=10, train_batch_size=100)
+        >>> algorithm = config.training(model={"fcnet_hiddens": [8]}, noise_size=10_000).build_algo()
+        >>> algorithm.train()["num_env_steps_sampled_lifetime"] >= 100
+        True
+    """
 
     algorithm_name: ClassVar[str] = "ES"
 
     lr: Schedule = 0.01
-    """Also called ``stepsize``."""
+    """The learning rate, or its schedule. It is also called ``stepsize``."""
     train_batch_size: int = 10_000
+    """The least number of steps in an iteration."""
     observation_filter: Literal["NoFilter", "MeanStdFilter"] = "MeanStdFilter"
+    """With "MeanStdFilter", observations are normalized by their running mean and standard deviation."""
     metrics_num_episodes_for_smoothing: int = 10
+    """Metrics such as ``episode_return_mean`` cover at least this many of the latest episodes."""
     episodes_per_batch: int = 1000
+    """The least number of episodes in an iteration."""
     noise_stdev: float = 0.02
+    """The standard deviation of the perturbations of the weights."""
     noise_size: int = 25_000_000
     """The number of values in the noise table. Each takes four bytes."""
     action_noise_std: float = 0.01
+    """The standard deviation of the noise that is added to continuous actions."""
     l2_coeff: float = 0.005
+    """The coefficient of weight decay."""
     eval_prob: float = 0.03
     """The fraction of episodes that also run with unperturbed weights. Only the returns of those runs are reported."""
     return_proc_mode: Literal["centered_rank"] = "centered_rank"
+    """How returns become the weights of their perturbations. Only their centered ranks are supported."""
     tree_fan_out: int = 8
     """The fan-out of the call tree: how many runners the algorithm calls, and how many runners each of those calls."""
 

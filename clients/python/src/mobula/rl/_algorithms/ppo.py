@@ -27,26 +27,45 @@ _LOG_RATIO_MAX = 20.0
 
 @dataclass(kw_only=True)
 class PPOConfig(ActorCriticConfig):
-    """The settings of PPO."""
+    """The settings of Proximal Policy Optimization.
+
+    It also has the settings of `ActorCriticConfig` and `AlgorithmConfig`.
+
+    Examples:
+        >>> from mobula import rl
+        >>> config = rl.PPOConfig().environment("CartPole-v1").env_runners(num_env_runners=0)
+        >>> algorithm = config.training(lr=1e-3, train_batch_size=256, num_epochs=2).build_algo()
+        >>> algorithm.train()["num_env_steps_sampled_lifetime"]
+        256
+    """
 
     algorithm_name: ClassVar[str] = "PPO"
 
     lr: Schedule = 5e-5
+    """The learning rate, or its schedule."""
     train_batch_size: int = 4000
+    """The number of steps that each iteration samples and learns from."""
     model: Settings = field(default_factory=lambda: copy.deepcopy(MODEL_DEFAULTS) | {"vf_share_layers": False})
+    """The fields of `DefaultModelConfig`. By default, the actions and the value have separate layers."""
     minibatch_size: int = 128
+    """The greatest number of steps in one update of the weights."""
     num_epochs: int = 30
+    """The number of passes over each batch."""
     shuffle_batch_per_epoch: bool = True
+    """Whether the batch is shuffled before each pass."""
     clip_param: float = 0.3
+    """How far the ratio of an action's new and old probability may differ from 1 before it is clipped."""
     vf_clip_param: float = 10.0
     """The limit of the value function's squared error.
 
     A sample above it contributes no gradient. Raise it if returns are large.
     """
     use_kl_loss: bool = True
+    """Whether the loss penalizes the KL divergence from the policy that sampled the batch."""
     kl_coeff: float = 0.2
     """The initial coefficient of the KL penalty. It is adjusted so that the KL divergence stays near ``kl_target``."""
     kl_target: float = 0.01
+    """The KL divergence that each iteration aims for."""
 
     def validate(self) -> None:
         """Raises ValueError for an invalid value."""

@@ -26,7 +26,34 @@ def prepare_model(
     parallel_strategy: str | None = "ddp",
     parallel_strategy_kwargs: Mapping[str, object] | None = None,
 ) -> torch.nn.Module:
-    """Moves a model to this worker's device and, if there are several workers, wraps it for "ddp" or "fsdp"."""
+    """Moves a model to this worker's device, and wraps it so that the workers train it together.
+
+    With one worker, or outside a training run, the model is not wrapped.
+
+    Args:
+        model: the model.
+        move_to_device: True (the default) moves the model to ``get_device()``, and a device moves it there. False
+            leaves it where it is.
+        parallel_strategy: "ddp" (the default) for DistributedDataParallel, "fsdp" for FullyShardedDataParallel, or None
+            for no wrapper.
+        parallel_strategy_kwargs: further arguments of the wrapper, such as ``{"find_unused_parameters": True}``. By
+            default, there are none.
+
+    Returns:
+        The model to train. If it is wrapped, its attribute ``module`` is the original model.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula import train
+        >>> from mobula.train.torch import TorchTrainer, prepare_model
+        >>> def train_func():
+        ...     import torch
+        ...
+        ...     return type(prepare_model(torch.nn.Linear(1, 1))).__name__
+        >>> _ = mobula.init(num_cpus=2)
+        >>> TorchTrainer(train_func, scaling_config=train.ScalingConfig(num_workers=2)).fit().return_value
+        'DistributedDataParallel'
+    """
     import torch
 
     if parallel_strategy not in ("ddp", "fsdp", None):
@@ -52,20 +79,24 @@ def prepare_data_loader(
     """Returns a loader of this rank's share of the data, whose batches are on this worker's device.
 
     The batch size is per rank. A shuffling loader reshuffles after ``loader.sampler.set_epoch(epoch)``. A loader is not
-    sharded if it reads an IterableDataset, or if its sampler already gives each rank its own rows. With auto_transfer,
-    copies from pinned memory do not block.
+    divided if it reads an IterableDataset, or if its sampler already gives each rank its own rows.
 
-    A custom sampler is iterated once, and the ranks compare their sequences.
+    A custom sampler is iterated once, and the ranks compare their sequences:
 
-    If the sequences are equal, each rank reads every n-th item. If they differ in a later epoch, the loader raises
-    RuntimeError. A rank waits for that comparison only if there is no torch process group, and then every rank must
-    iterate over the loader.
+    * If the sequences are equal, each rank reads every n-th item. If they differ in a later epoch, the loader raises
+      RuntimeError. A rank waits for that comparison only if there is no torch process group, and then every rank must
+      iterate over the loader.
+    * If only their order differs, each rank reads every n-th item of rank 0's sequence. That sequence is broadcast in
+      each epoch, so every rank must iterate over the loader. If most rows differ in a later epoch, the loader raises
+      RuntimeError.
+    * If their rows differ, each rank reads all of its own. Train warns if they add up to much more than the dataset.
 
-    If only their order differs, each rank reads every n-th item of rank 0's sequence. That sequence is broadcast in
-    each epoch, so every rank must iterate over the loader. If most rows differ in a later epoch, the loader raises
-    RuntimeError.
-
-    If their rows differ, each rank reads all of its own. Train warns if they add up to much more than the dataset.
+    Args:
+        data_loader: a loader over the whole dataset.
+        add_dist_sampler: whether the rows are divided among the ranks. The default is True. Pass False if each rank has
+            its own dataset.
+        move_to_device: whether the batches are moved to ``get_device()``. The default is True.
+        auto_transfer: whether copies from pinned memory return without blocking. The default is True.
     """
     loader: Any = _divided(data_loader) if add_dist_sampler and get_context().world_size > 1 else data_loader
     if move_to_device and (device := get_device()).type != "cpu":

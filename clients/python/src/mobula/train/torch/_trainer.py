@@ -33,9 +33,9 @@ class TorchConfig(BackendConfig):
     """The settings of the process group.
 
     Attributes:
-        backend: by default "nccl" with GPUs, else "gloo".
-        init_method: "env" or "tcp". Either way the ranks meet at MASTER_ADDR and MASTER_PORT.
-        timeout_s: how long a torch collective waits for the other ranks.
+        backend: the backend of torch.distributed. The default is "nccl" with GPUs, and otherwise "gloo".
+        init_method: "env" (the default) or "tcp". With either, the ranks connect to MASTER_ADDR and MASTER_PORT.
+        timeout_s: how long a torch collective waits for the other ranks, in seconds. The default is 1,800.
     """
 
     backend: str | None = None
@@ -120,7 +120,46 @@ def _on_device() -> Iterator[torch.device]:
 
 
 class TorchTrainer(DataParallelTrainer):
-    """A DataParallelTrainer whose workers are the ranks of torch.distributed's default process group."""
+    """Runs a PyTorch training function on every worker of a group.
+
+    It is a DataParallelTrainer whose workers are the ranks of torch.distributed's default process group.
+
+    Args:
+        train_loop_per_worker: the training function. It takes ``train_loop_config``, or no argument.
+        train_loop_config: a dict of which each worker gets a copy. By default, the function gets an empty dict.
+        torch_config: the settings of the process group. By default, it uses NCCL with GPUs, and otherwise gloo.
+        scaling_config: how many workers there are, and their resources. The default is one worker with one CPU.
+        run_config: where results go, which checkpoints are kept, and how often the group may fail. The default is
+            ``RunConfig()``.
+        datasets: the datasets for ``get_dataset_shard`` by name, or functions that return them. By default, there are
+            none.
+        dataset_config: which datasets are split among the workers. By default, all are split.
+        resume_from_checkpoint: what ``get_checkpoint`` returns while the run has no checkpoint of its own. The default
+            is None.
+        metadata: what ``get_context().get_metadata()`` returns. The default is an empty dict.
+
+    Examples:
+        >>> import mobula
+        >>> from mobula import train
+        >>> from mobula.train.torch import TorchTrainer, prepare_model
+        >>> def train_func(config):
+        ...     import torch
+        ...
+        ...     x = torch.linspace(-1, 1, 8).unsqueeze(1)
+        ...     model = prepare_model(torch.nn.Linear(1, 1))
+        ...     optimizer = torch.optim.SGD(model.parameters(), lr=config["lr"])
+        ...     for _ in range(30):
+        ...         loss = torch.nn.functional.mse_loss(model(x), 2 * x)
+        ...         optimizer.zero_grad()
+        ...         loss.backward()
+        ...         optimizer.step()
+        ...     train.report({"loss": loss.item()})
+        >>> _ = mobula.init(num_cpus=2)
+        >>> two_workers = train.ScalingConfig(num_workers=2)
+        >>> result = TorchTrainer(train_func, train_loop_config={"lr": 0.5}, scaling_config=two_workers).fit()
+        >>> round(result.metrics["loss"], 6)
+        0.0
+    """
 
     @ray_keywords(refused={"validation_config": None})
     def __init__(

@@ -14,13 +14,40 @@ from mobula.tune.schedulers._scheduler import Controller, Ranking, quantile
 
 
 class ASHAScheduler(Ranking):
-    """Asynchronous successive halving.
+    """Stops poor trials early, by asynchronous successive halving.
 
-    It stops a trial at a rung unless it is among the best 1/reduction_factor of the trials that reached the rung.
+    Trials are compared at milestones, which are called rungs. The rungs are at ``grace_period`` times the powers of
+    ``reduction_factor``. A trial is stopped at a rung unless it is among the best 1/reduction_factor of the trials that
+    have reached that rung. No trial waits for another, and no checkpoints are needed.
 
-    No trial waits for another. The rungs are at grace_period times the powers of reduction_factor. Trials are assigned
-    to the brackets in turn, and each further bracket skips one more of the lowest rungs. With stop_last_trials, a trial
-    stops at max_t.
+    Args:
+        time_attr: the metric that measures a trial's progress. The default, "training_iteration", counts its reports.
+        metric: the metric by which trials are compared. The default is that of the TuneConfig.
+        mode: "min" or "max". The default is that of the TuneConfig.
+        max_t: the longest time of a trial, in units of ``time_attr``. The default is 100.
+        grace_period: the time of the first rung, before which no trial is stopped. The default is 1.
+        reduction_factor: one in this many trials continues at each rung. The default is 4.
+        brackets: the number of groups within which trials are compared. The default is 1. Trials are assigned to the
+            brackets in turn, and each further bracket skips one more of the lowest rungs.
+        stop_last_trials: whether a trial is stopped at ``max_t``. The default is True.
+        reward_attr: the older way to name a metric to maximize.
+
+    Examples:
+        The second trial is worse than the first, so it stops at the first rung:
+
+        >>> from mobula import tune
+        >>> def objective(config):
+        ...     while True:
+        ...         tune.report({"loss": config["loss"]})
+        >>> scheduler = tune.schedulers.ASHAScheduler(metric="loss", mode="min", max_t=10, grace_period=2)
+        >>> results = tune.Tuner(
+        ...     objective,
+        ...     param_space={"loss": tune.grid_search([0.1, 0.9])},
+        ...     tune_config=tune.TuneConfig(scheduler=scheduler, max_concurrent_trials=1),
+        ...     run_config=tune.RunConfig(verbose=0),
+        ... ).fit()
+        >>> [result.metrics["training_iteration"] for result in results]
+        [10, 2]
     """
 
     def __init__(

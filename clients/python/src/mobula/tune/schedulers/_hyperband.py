@@ -23,10 +23,34 @@ class _Bracket:
 
 @refuse_attributes("state")
 class HyperBandScheduler(Ranking):
-    """Pauses the trials of a bracket at a milestone, and lets the best 1/reduction_factor continue to the next.
+    """Pauses a group of trials at a milestone, and lets the best of them continue to the next milestone.
 
-    The first bracket has many trials and an early milestone. The last bracket has few trials, which all run to max_t. A
-    paused trial resumes from its checkpoint.
+    The groups are called brackets. The first bracket has many trials and an early milestone. The last bracket has few
+    trials, which all run to ``max_t``. A paused trial resumes from its checkpoint, or starts over if it has none.
+
+    Args:
+        time_attr: the metric that measures a trial's progress. The default, "training_iteration", counts its reports.
+        metric: the metric by which trials are compared. The default is that of the TuneConfig.
+        mode: "min" or "max". The default is that of the TuneConfig.
+        max_t: the longest time of a trial, in units of ``time_attr``. The default is 81.
+        reduction_factor: one in this many trials continues at each milestone. The default is 3.
+        stop_last_trials: whether a trial is stopped at ``max_t``. The default is True.
+        reward_attr: the older way to name a metric to maximize.
+
+    Examples:
+        >>> from mobula import tune
+        >>> def objective(config):
+        ...     while True:
+        ...         tune.report({"loss": config["loss"]}, checkpoint=tune.Checkpoint.from_dict({}))
+        >>> scheduler = tune.schedulers.HyperBandScheduler(metric="loss", mode="min", max_t=3)
+        >>> results = tune.Tuner(
+        ...     objective,
+        ...     param_space={"loss": tune.grid_search([0.9, 0.1, 0.5])},
+        ...     tune_config=tune.TuneConfig(scheduler=scheduler),
+        ...     run_config=tune.RunConfig(verbose=0),
+        ... ).fit()
+        >>> [result.metrics["training_iteration"] for result in results]
+        [1, 3, 1]
     """
 
     def __init__(

@@ -35,9 +35,34 @@ class _Curve:
 class MedianStoppingRule(Ranking):
     """Stops a trial whose best result is worse than the median of the other trials' means up to the same time.
 
-    A trial is compared after grace_period, once min_samples_required other trials have run as long. Until then, if
-    min_time_slice is set, the trial pauses after each slice so that waiting trials can run. Without hard_stop, a poor
-    trial is paused instead of stopped, and resumes when no new trial is left.
+    Args:
+        time_attr: the metric that measures a trial's progress. The default, "time_total_s", is its time in seconds.
+        metric: the metric by which trials are compared. The default is that of the TuneConfig.
+        mode: "min" or "max". The default is that of the TuneConfig.
+        grace_period: the time before which no trial is compared, in units of ``time_attr``. The default is 60.
+        min_samples_required: a trial is compared once this many other trials have run as long. The default is 3.
+        min_time_slice: a trial that cannot be compared yet pauses after each such time, so that waiting trials can run.
+            With the default, 0, it does not pause.
+        hard_stop: whether a poor trial is stopped. The default is True. With False, the trial is paused, and resumes
+            when no new trial is left.
+        reward_attr: the older way to name a metric to maximize.
+
+    Examples:
+        >>> from mobula import tune
+        >>> def objective(config):
+        ...     for _ in range(10):
+        ...         tune.report({"loss": config["loss"]})
+        >>> scheduler = tune.schedulers.MedianStoppingRule(
+        ...     time_attr="training_iteration", metric="loss", mode="min", grace_period=2, min_samples_required=2
+        ... )
+        >>> results = tune.Tuner(
+        ...     objective,
+        ...     param_space={"loss": tune.grid_search([0.1, 0.2, 0.9])},
+        ...     tune_config=tune.TuneConfig(scheduler=scheduler, max_concurrent_trials=1),
+        ...     run_config=tune.RunConfig(verbose=0),
+        ... ).fit()
+        >>> [result.metrics["training_iteration"] for result in results]
+        [10, 10, 2]
     """
 
     def __init__(

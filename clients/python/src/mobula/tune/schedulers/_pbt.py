@@ -42,29 +42,55 @@ def _check(mutations: Metrics) -> None:
 
 @refuse_attributes("last_scores reset_stats")
 class PopulationBasedTraining(Ranking):
-    """Population based training.
+    """Replaces the worst trials by variations of the best, while they run.
 
     After each interval, one of the worst trials copies the checkpoint and the configuration of one of the best, and
-    perturbs the configuration.
+    perturbs the configuration. Trials must therefore save checkpoints, and load them when they start. The scheduler
+    needs ``hyperparam_mutations`` or ``custom_explore_fn``.
 
     Args:
-        time_attr: the metric by which intervals are measured.
-        metric: what trials are compared by.
-        mode: "min" or "max".
-        perturbation_interval: the length of an interval. If not all trials fit in the cluster, they take turns after
-            each interval.
-        burn_in_period: the time before which no trial is compared.
+        time_attr: the metric by which intervals are measured. The default, "time_total_s", is in seconds.
+        metric: the metric by which trials are compared. The default is that of the TuneConfig.
+        mode: "min" or "max". The default is that of the TuneConfig.
+        perturbation_interval: the length of an interval. The default is 60. If not all trials fit in the cluster, they
+            take turns after each interval.
+        burn_in_period: the time before which no trial is compared. The default is 0.
         hyperparam_mutations: a list, a domain or a function for each hyperparameter to perturb. Values that a trial
             lacks are drawn from them.
-        quantile_fraction: the share of trials that count as the best, and as the worst.
-        resample_probability: the probability that a value is resampled. Otherwise it is multiplied by a factor, or
-            moved to its neighbour in the list.
-        perturbation_factors: the factors by which a value is multiplied.
-        custom_explore_fn: gets the perturbed configuration, and returns the one to use.
-        log_config: each change is written to pbt_global.txt and pbt_policy_ID.txt.
-        require_attrs: a result without time_attr or metric is an error.
-        synch: trials wait for each other at the end of each interval.
+        quantile_fraction: the share of trials that count as the best, and as the worst. The default is 0.25.
+        resample_probability: the probability that a value is resampled. The default is 0.25. Otherwise the value is
+            multiplied by a factor, or moved to its neighbour in the list.
+        perturbation_factors: the factors by which a value is multiplied. The default is 1.2 and 0.8.
+        custom_explore_fn: a function that gets the perturbed configuration, and returns the one to use.
+        log_config: whether each change is written to pbt_global.txt and pbt_policy_ID.txt. The default is True.
+        require_attrs: whether a result without ``time_attr`` or ``metric`` is an error. The default is True.
+        synch: whether trials wait for each other at the end of each interval. The default is False.
         reward_attr: the older way to name a metric to maximize.
+
+    Examples:
+        After two steps, the slow trial continues from the fast trial's checkpoint, with a similar speed:
+
+        >>> from mobula import tune
+        >>> def walk(config):
+        ...     checkpoint = tune.get_checkpoint()
+        ...     state = checkpoint.to_dict() if checkpoint else {"distance": 0}
+        ...     while True:
+        ...         state["distance"] += config["speed"]
+        ...         tune.report(state, checkpoint=tune.Checkpoint.from_dict(state))
+        >>> scheduler = tune.schedulers.PopulationBasedTraining(
+        ...     time_attr="training_iteration",
+        ...     perturbation_interval=2,
+        ...     hyperparam_mutations={"speed": tune.uniform(8, 12)},
+        ...     synch=True,
+        ... )
+        >>> results = tune.Tuner(
+        ...     walk,
+        ...     param_space={"speed": tune.grid_search([1.0, 10.0])},
+        ...     tune_config=tune.TuneConfig(metric="distance", mode="max", scheduler=scheduler),
+        ...     run_config=tune.RunConfig(stop={"training_iteration": 3}, verbose=0),
+        ... ).fit()
+        >>> [result.metrics["distance"] >= 28 for result in results]
+        [True, True]
     """
 
     def __init__(

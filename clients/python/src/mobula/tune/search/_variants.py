@@ -22,10 +22,12 @@ class BasicVariantGenerator:
     """Tries the whole grid once for each sample, and draws the other values at random. It is the default searcher.
 
     Attributes:
-        points_to_evaluate: the values of the first samples; values that they omit are searched.
-        max_concurrent: how many trials run at a time; 0 means as many as fit.
-        constant_grid_search: all points of a sample's grid have the same random values.
-        random_state: a seed or a generator, to repeat a search.
+        points_to_evaluate: the values of the first samples. Values that a point omits are searched. By default, there
+            are no such points.
+        max_concurrent: how many trials run at a time. With the default, 0, as many run as fit.
+        constant_grid_search: whether all points of a sample's grid have the same random values. The default is False.
+        random_state: a seed or a generator, which makes the search repeatable. By default, the seed is drawn from the
+            global generator of NumPy or of Python.
     """
 
     points_to_evaluate: Sequence[Metrics] | None = None

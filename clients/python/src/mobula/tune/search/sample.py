@@ -284,65 +284,172 @@ class Function(Domain):
 
 
 def grid_search(values: Iterable[object]) -> dict[str, list[object]]:
-    """Tries each of the values, in combination with each value of every other grid."""
+    """Tries each of the values, in combination with each value of every other grid.
+
+    Args:
+        values: the values. Each sample of the experiment tries all of them.
+
+    Examples:
+        >>> from mobula import tune
+        >>> space = {"a": tune.grid_search([1, 2]), "b": tune.grid_search(["x", "y"])}
+        >>> results = tune.Tuner(lambda config: 0, param_space=space, run_config=tune.RunConfig(verbose=0)).fit()
+        >>> sorted((result.config["a"], result.config["b"]) for result in results)
+        [(1, 'x'), (1, 'y'), (2, 'x'), (2, 'y')]
+    """
     return {"grid_search": list(values)}
 
 
 def choice(categories: Iterable[object]) -> Categorical:
-    """Draws one of the values."""
+    """Draws one of the values.
+
+    Args:
+        categories: at least one value. All are equally likely.
+
+    Examples:
+        >>> from mobula import tune
+        >>> sorted(set(tune.choice(["relu", "tanh"]).sample(size=100, random_state=0)))
+        ['relu', 'tanh']
+    """
     return Categorical(categories).uniform()
 
 
 def sample_from(func: Callable[..., object]) -> Function:
-    """Calls a function, which reads other values as ``config["a"]`` or as ``spec.config.a``."""
+    """Calls a function for each trial, and uses its result.
+
+    Args:
+        func: a function without arguments, or one that takes the configuration. It reads other values as
+            ``config["a"]``, or in the older form ``spec.config.a``.
+
+    Examples:
+        >>> from mobula import tune
+        >>> space = {"width": tune.grid_search([8, 16]), "hidden": tune.sample_from(lambda config: 4 * config["width"])}
+        >>> results = tune.Tuner(lambda config: 0, param_space=space, run_config=tune.RunConfig(verbose=0)).fit()
+        >>> [result.config["hidden"] for result in results]
+        [32, 64]
+    """
     return Function(func)
 
 
 def uniform(lower: float, upper: float) -> Float:
-    """Draws a number between the bounds."""
+    """Draws a float between ``lower`` and ``upper``. All values are equally likely.
+
+    Examples:
+        ``sample`` shows which values a trial can get:
+
+        >>> from mobula import tune
+        >>> [round(value, 2) for value in tune.uniform(0, 1).sample(size=3, random_state=0)]
+        [0.84, 0.76, 0.42]
+    """
     return Float(lower, upper).uniform()
 
 
 def quniform(lower: float, upper: float, q: float) -> Float:
-    """Draws a multiple of q between the bounds."""
+    """Draws a multiple of ``q`` between ``lower`` and ``upper``, including both bounds.
+
+    Examples:
+        >>> from mobula import tune
+        >>> sorted(set(tune.quniform(0, 0.3, 0.1).sample(size=100, random_state=0)))
+        [0.0, 0.1, 0.2, 0.3]
+    """
     return uniform(lower, upper).quantized(q)
 
 
 def loguniform(lower: float, upper: float, base: float = 10) -> Float:
-    """Draws a number whose logarithm is uniform between those of the bounds."""
+    """Draws a float so that every order of magnitude is equally likely. Use it for learning rates.
+
+    Args:
+        lower: the lower bound, which must be positive.
+        upper: the upper bound.
+        base: has no effect, because the distribution is the same for every base.
+
+    Examples:
+        >>> from mobula import tune
+        >>> [f"{value:.0e}" for value in tune.loguniform(1e-5, 1e-1).sample(size=4, random_state=0)]
+        ['2e-02', '1e-02', '5e-04', '1e-04']
+    """
     return Float(lower, upper).loguniform(base)
 
 
 def qloguniform(lower: float, upper: float, q: float, base: float = 10) -> Float:
-    """Draws as ``loguniform``, and rounds to a multiple of q."""
+    """Draws as `loguniform` does, and rounds to a multiple of ``q`` within the bounds.
+
+    Examples:
+        >>> from mobula import tune
+        >>> sorted(set(tune.qloguniform(0.5, 2, 0.5).sample(size=100, random_state=0)))
+        [0.5, 1.0, 1.5, 2.0]
+    """
     return loguniform(lower, upper, base).quantized(q)
 
 
 def randint(lower: int, upper: int) -> Integer:
-    """Draws an integer from ``lower`` (inclusive) to ``upper`` (exclusive)."""
+    """Draws an integer from ``lower`` (inclusive) to ``upper`` (exclusive).
+
+    Examples:
+        >>> from mobula import tune
+        >>> sorted(set(tune.randint(1, 4).sample(size=100, random_state=0)))
+        [1, 2, 3]
+    """
     return Integer(lower, upper).uniform()
 
 
 def qrandint(lower: int, upper: int, q: int = 1) -> Integer:
-    """Draws a multiple of q; upper can be drawn unless q is 1."""
+    """Draws a multiple of ``q`` from ``lower`` to ``upper``.
+
+    ``upper`` can be drawn, unless ``q`` is 1, which is the default.
+
+    Examples:
+        >>> from mobula import tune
+        >>> sorted(set(tune.qrandint(32, 128, 32).sample(size=100, random_state=0)))
+        [32, 64, 96, 128]
+    """
     return randint(lower, upper).quantized(q)
 
 
 def lograndint(lower: int, upper: int, base: float = 10) -> Integer:
-    """Draws as ``loguniform``, and rounds down."""
+    """Draws as `loguniform` does, and rounds down to an integer. ``upper`` is never drawn.
+
+    Examples:
+        >>> from mobula import tune
+        >>> tune.lograndint(1, 1000).sample(size=4, random_state=0)
+        [341, 187, 18, 5]
+    """
     return Integer(lower, upper).loguniform(base)
 
 
 def qlograndint(lower: int, upper: int, q: int, base: float = 10) -> Integer:
-    """Draws as ``loguniform``, and rounds to a multiple of q."""
+    """Draws as `loguniform` does, and rounds to an integer that is a multiple of ``q``.
+
+    Examples:
+        >>> from mobula import tune
+        >>> sorted(set(tune.qlograndint(16, 64, 16).sample(size=100, random_state=0)))
+        [16, 32, 48, 64]
+    """
     return lograndint(lower, upper, base).quantized(q)
 
 
 def randn(mean: float = 0.0, sd: float = 1.0) -> Float:
-    """Draws from a normal distribution."""
+    """Draws from a normal distribution.
+
+    Args:
+        mean: the mean. The default is 0.
+        sd: the standard deviation, which must be positive. The default is 1.
+
+    Examples:
+        >>> import statistics
+        >>> from mobula import tune
+        >>> values = tune.randn(10, 2).sample(size=1000, random_state=0)
+        >>> round(statistics.mean(values)), round(statistics.stdev(values))
+        (10, 2)
+    """
     return Float(None, None).normal(mean, sd)
 
 
 def qrandn(mean: float, sd: float, q: float) -> Float:
-    """Draws as ``randn``, and rounds to a multiple of q."""
+    """Draws as `randn` does, and rounds to a multiple of ``q``.
+
+    Examples:
+        >>> from mobula import tune
+        >>> all(value % 5 == 0 for value in tune.qrandn(100, 20, 5).sample(size=100))
+        True
+    """
     return randn(mean, sd).quantized(q)
