@@ -391,7 +391,7 @@ def test_a_relative_path_is_that_of_the_caller(go: Any, program: str, monkeypatc
 def test_the_snippets_of_the_page_work(binary: str, program: str, tmp_path: Path, example: str, output: str) -> None:
     subprocess.run(["go", "build", "-o", str(tmp_path / example), f"./examples/{example}"], cwd=ROOT, check=True)
     page = (ROOT / "docs" / "concepts" / "calls-between-languages.md").read_text()
-    blocks = re.findall(r"^```python notest\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
+    blocks = re.findall(r"test_crosslanguage\.py -->\n```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     (code,) = [b for b in blocks if f'"./{example}"' in b]
     done = subprocess.run(
         [sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False
