@@ -23,7 +23,8 @@ from mobula.util import state
 
 ROOT = Path(__file__).resolve().parents[4]
 WARNING = "its code differs"
-PYTHON = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "clusters" / "services.md").read_text(), re.DOTALL)[0]
+GUIDE = (ROOT / "docs" / "clusters" / "services.md").read_text()
+(PYTHON,) = re.findall(r"<!-- file: service.py -->\n```python\n(.*?)```", GUIDE, re.DOTALL)
 TYPESCRIPT = """
 import { createInterface } from "node:readline";
 import * as mobula from "mobula";

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from support.manual import BLOCK
 
 import mobula
 
@@ -200,21 +201,21 @@ SLURM_JOB_NODELIST=here SLURM_JOB_NUM_NODES=1
 """
 
 
-@pytest.mark.long
+@pytest.mark.long(ci=True)
 def test_the_commands_of_the_manual_work(machine: Machine, binary: str) -> None:
-    blocks = re.findall(
-        r"```sh\n(.*?)```", (PROJECT.parents[1] / "docs" / "clusters" / "ray-start.md").read_text(), re.DOTALL
-    )
-    script = "".join(blocks).replace("…", "$(ray get-auth-token)").replace("$head:6379", "$head:0")
+    blocks = list(BLOCK.finditer((PROJECT.parents[1] / "docs" / "clusters" / "ray-start.md").read_text()))
+    script = "".join(block["code"] for block in blocks if block["language"] == "sh")
+    script = script.replace("…", "$(ray get-auth-token)").replace("$head:6379", "$head:0")
     script = script.replace("10.0.0.1:6379", "$(sed -n \"s/.*--address='\\(.*\\)'.*/\\1/p\" banner)")
     assert "6379" not in script
+    (program,) = (block["code"] for block in blocks if block["mark"] == "file")
+    (shown,) = (block["output"] for block in blocks if block["output"])
     for name in ("script.py", "train.py"):
-        (machine.home / name).write_text(
-            "import ray\nray.init()\nprint(ray.get(ray.remote(lambda: 'nodes:').remote()), len(ray.nodes()))\n"
-        )
+        (machine.home / name).write_text(program)
     (machine.home / "venv" / "bin" / "mobula").symlink_to(binary)
     output = machine.bash(STAND_INS + script)
-    assert re.findall(r"nodes: (\d)", output) == ["2", "1"] and "<lambda>" in output and "Stopped 2 nodes." in output
+    assert shown in output
+    assert re.findall(r"nodes: (\d)", output) == ["2", "1"] and "square" in output and "Stopped 2 nodes." in output
 
 
 def test_serve_is_the_command_of_the_group(machine: Machine) -> None:
