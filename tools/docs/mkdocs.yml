@@ -28,6 +28,7 @@ extra:
     tests/bench/results/simulation.md: benchmarks/simulation.md
     tests/bench/results/latency.md: benchmarks/latency.md
     tests/bench/results/handles.md: benchmarks/handles.md
+    tests/bench/results/durable.md: benchmarks/durable.md
     tests/bench/results/spot.md: benchmarks/spot.md
     tests/bench/results/transfers.md: benchmarks/transfers.md
     tests/bench/results/sharing.md: benchmarks/sharing.md
@@ -128,6 +129,7 @@ nav:
       - concepts/actor-state.md
       - concepts/security.md
       - concepts/comparison.md
+      - concepts/glossary.md
   - Languages:
       - Python:
           - Overview: python/README.md
@@ -193,31 +195,75 @@ nav:
       - libraries/rl.md
       - libraries/bridge.md
   - Reference:
-      - reference/python.md
-      - reference/python-libraries.md
-      - reference/typescript.md
-      - Python errors: python/errors.md
-      - reference/options.md
-      - reference/limits.md
-      - reference/placement-groups.md
-      - reference/actor-lifetimes.md
-      - reference/accelerators.md
-      - reference/environment.md
-      - reference/cli.md
-      - reference/commands.md
-      - reference/node.md
-      - reference/metrics.md
-      - reference/autoscaler.md
-      - reference/ray-commands.md
-      - reference/ray-options.md
-      - reference/http-api.md
-      - reference/jobs-api.md
-      - reference/dashboard-api.md
-      - reference/mobula-gen.md
-      - reference/stub-types.md
-      - reference/data.md
-      - reference/serve.md
-      - python/coming-from-ray.md
+      - Python:
+          - reference/python.md
+          - reference/python-tasks.md
+          - reference/python-actors.md
+          - reference/python-objects.md
+          - reference/python-workers.md
+          - reference/python-environments.md
+          - reference/python-util.md
+          - python/errors.md
+          - python/coming-from-ray.md
+          - reference/ray-options.md
+      - Go and TypeScript:
+          - reference/go-annotations.md
+          - reference/go-runtime.md
+          - reference/go-types.md
+          - reference/mobula-gen.md
+          - reference/typescript.md
+          - reference/cross-language-calls.md
+          - reference/stub-types.md
+      - Data:
+          - reference/data-api.md
+          - reference/data.md
+          - reference/data-execution.md
+          - reference/data-files.md
+          - reference/data-tables.md
+          - reference/buckets.md
+          - reference/data-ray.md
+      - Other libraries:
+          - reference/python-libraries.md
+          - reference/train-api.md
+          - reference/train.md
+          - reference/tune-api.md
+          - reference/tune.md
+          - reference/serve-api.md
+          - reference/serve.md
+          - reference/rl-api.md
+          - reference/rl.md
+      - Runtime:
+          - reference/options.md
+          - reference/limits.md
+          - reference/scheduling.md
+          - reference/placement-groups.md
+          - reference/actor-lifetimes.md
+          - reference/actor-state.md
+          - reference/accelerators.md
+          - reference/fair-shares.md
+          - reference/worker-limits.md
+          - reference/environment.md
+      - Commands:
+          - reference/cli.md
+          - reference/commands.md
+          - reference/ray-commands.md
+          - reference/inspection.md
+          - reference/debugger.md
+      - Operating a cluster:
+          - reference/node.md
+          - reference/servers.md
+          - reference/leases.md
+          - reference/drains-and-backups.md
+          - reference/security.md
+          - reference/remote-drivers.md
+          - reference/autoscaler.md
+          - reference/deploy.md
+          - reference/metrics.md
+          - reference/spans.md
+      - HTTP:
+          - reference/http-api.md
+          - reference/jobs-api.md
+          - reference/dashboard-api.md
       - Benchmarks:
           - Overview: benchmarks/index.md
           - benchmarks/workloads.md
@@ -230,6 +276,7 @@ nav:
           - benchmarks/simulation.md
           - benchmarks/latency.md
           - benchmarks/handles.md
+          - benchmarks/durable.md
           - benchmarks/spot.md
           - benchmarks/transfers.md
           - benchmarks/sharing.md

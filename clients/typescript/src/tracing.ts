@@ -4,7 +4,7 @@ import { decodeBaggage, encodeBaggage } from "./baggage.js";
 import { createProvider, wantsExport } from "./exporter.js";
 
 // Records the OpenTelemetry spans "submit f" in the caller and "run f" in the worker. W3C trace context joins them with
-// the node's spans. docs/clusters/tracing.md has the rules. The spans go to the program's provider, or else to one that
+// the node's spans. docs/reference/spans.md has the rules. The spans go to the program's provider, or else to one that
 // the OTEL_* variables describe. Without either, the trace of a caller is only passed on.
 
 const SCOPE = "github.com/mobula-dev/mobula";

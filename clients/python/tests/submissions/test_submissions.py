@@ -244,7 +244,7 @@ def test_priority_also_orders_submissions_with_different_demands(client: JobSubm
     low = submit(entrypoint_num_cpus=0.6)
     high = submit(entrypoint_num_cpus=0.7, priority=1)
     eventually(lambda: head.must("list", "actors").upper().count("PENDING") == 2, "two waiting supervisors")
-    # Lower work may start while higher work waits for its worker (docs/clusters/sharing.md).
+    # Lower work may start while higher work waits for its worker (docs/reference/fair-shares.md).
     eventually(lambda: not head.query("status")["workers"].get("starting"), "the start of their workers")
     for running, following in ((holder, high), (high, low)):
         client.stop_job(running)

@@ -156,10 +156,11 @@ class ObjectRefGenerator(Generic[T_co]):
         self._stream.on_next(arrived)
         return future
 
-    def completed(self) -> ObjectRef[int]:
+    def completed(self) -> ObjectRef[Any]:
         """Returns a ref that is ready when the task has finished.
 
-        Its value is the number of items, or the task's error.
+        ``get`` of the ref raises the task's error. Otherwise it returns None for a Python generator, as in Ray, and the
+        number of items for a function of another language.
 
         After this call, backpressure no longer blocks the task, because a caller that waits for the end might not read
         any items first.

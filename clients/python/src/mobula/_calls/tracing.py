@@ -3,7 +3,7 @@
 W3C trace context joins them with the node's spans.
 
 Tracing is on if the program sets a TracerProvider before ``init`` or in its ``_tracing_startup_hook``, or if the
-``OTEL_*`` variables name a collector. docs/clusters/tracing.md has the rules, which every process of a program follows.
+``OTEL_*`` variables name a collector. docs/reference/spans.md has the rules, which every process of a program follows.
 Tracing needs the extra otel. While it is off, a call only checks ``process.tracer``, and OpenTelemetry is not imported.
 
 In a worker, the tracer is also the program's global tracer, so spans that user code starts are exported as children of
