@@ -62,7 +62,40 @@ class ActorPoolStrategy:
 
 
 class ComputeOptions(TypedDict, total=False):
-    """How many tasks or actors run an operator, and their options, which are those of `mobula.remote`."""
+    """How many tasks or actors run an operator, and their options, which are those of `mobula.remote`.
+
+    Attributes:
+        compute: a `TaskPoolStrategy`, an `ActorPoolStrategy`, "tasks" or "actors". By default, a function runs in
+            tasks, and a class runs in actors. A strategy cannot be combined with ``concurrency``.
+        concurrency: the number of actors, or the greatest number of tasks that run at a time. For actors,
+            ``(min, max)`` or ``(min, max, initial)`` lets a busy pool grow. By default, as many run as fit.
+        num_cpus: the CPUs that each task or actor reserves. The default is 1 for a task, and 0 for an actor.
+        num_gpus: the GPUs that each task or actor reserves. The default is 0.
+        memory: the bytes of memory that each task or actor reserves. The amount is not enforced. The default is 0.
+        memory_limit: the bytes of memory above which a task or an actor fails. By default there is no limit.
+        resources: the amounts of custom resources that each task or actor reserves. By default there are none.
+        accelerator_type: the type of accelerator that the node must have. By default, any node is allowed.
+        label_selector: the labels that the node must have. By default, any node is allowed.
+        fallback_strategy: alternatives to ``label_selector`` that are tried in order. By default there are none.
+        runtime_env: the runtime environment of the workers. The default is that of the job.
+        scheduling_strategy: where the tasks or actors run, for example in a placement group. By default, actors are
+            spread over the nodes.
+        max_calls: the number of tasks after which a worker exits. By default there is no limit.
+        max_retries: how often a task is retried if its worker dies. By default, a task is retried as long as it makes
+            progress.
+        retry_exceptions: whether a task that raises an exception is retried too, or the classes for which it is. The
+            default is False.
+        retry_delay: the seconds before such a retry. The default is 1.
+        retry_delay_max: the seconds up to which that pause grows. By default it does not grow.
+        time_limit: the seconds for which each task may run. A task may process many batches. A pool of actors refuses
+            this option. By default there is no limit.
+        priority: the order among the waiting work of the same job. The default is 0.
+        max_restarts: how often an actor is restarted. By default, it is restarted as long as its calls make progress.
+        max_task_retries: how often a call of an actor is retried if the actor dies. The default is as for
+            ``max_retries``.
+        max_concurrency: how many calls each actor runs at a time, in threads. The default is 1.
+        ray_remote_args: any of these options, as a dict. A keyword replaces the entry of the same name.
+    """
 
     compute: TaskPoolStrategy | ActorPoolStrategy | Literal["tasks", "actors"] | None
     concurrency: int | tuple[int, int] | tuple[int, int, int] | None

@@ -34,7 +34,15 @@ _constructing = threading.RLock()
 
 
 class FunctionOptions(ComputeOptions, total=False):
-    """Further arguments of a function, those of its constructor if it is a class, and where it runs."""
+    """Further arguments of a function or a class. All keys of `ComputeOptions` are accepted too.
+
+    Attributes:
+        fn_args: positional arguments that each call gets after the row or the batch. By default there are none.
+        fn_kwargs: keyword arguments that each call gets. By default there are none.
+        fn_constructor_args: positional arguments with which each actor creates its instance of a class. A function
+            refuses them. By default there are none.
+        fn_constructor_kwargs: keyword arguments for the same constructor. By default there are none.
+    """
 
     fn_args: Iterable[object] | None
     fn_kwargs: Mapping[str, object] | None

@@ -76,9 +76,11 @@ class FileShuffleConfig:
 
 
 class ReadOptions(ComputeOptions, total=False):
-    """Where a source is read.
+    """The options of all readers. All keys of `ComputeOptions` are accepted too.
 
-    ``override_num_blocks``, formerly ``parallelism``, is the number of its blocks, unless they would be large.
+    Attributes:
+        override_num_blocks: the number of blocks, unless they would be large. By default, Mobula chooses it.
+        parallelism: another name for ``override_num_blocks``.
     """
 
     override_num_blocks: int | None
@@ -86,17 +88,20 @@ class ReadOptions(ComputeOptions, total=False):
 
 
 class FileOptions(ReadOptions, total=False):
-    """Options of all readers of files.
+    """The options of all readers of files. All keys of `ReadOptions` are accepted too.
 
     Attributes:
-        filesystem: one of Arrow or fsspec; by default the one that the path or URI names.
-        file_extensions: read only such files; None reads all.
-        ignore_missing_paths: skip what does not exist.
-        include_paths: add the column "path".
-        partitioning: which columns the folders give.
-        partition_filter: chooses among the paths.
-        shuffle: "files" reads them in random order.
-        arrow_open_stream_args: for Arrow's open_input_stream, such as a "compression" that the name does not tell.
+        filesystem: a file system of Arrow or fsspec. By default, the path or the URI determines it.
+        file_extensions: only files with these endings are read, and None reads all files. By default, the readers of
+            Parquet, JSON, images and NumPy take the format's usual endings from a folder.
+        ignore_missing_paths: True skips paths that do not exist. By default they are an error.
+        include_paths: True adds the column "path", with the file of each row. The default is False.
+        partitioning: a `Partitioning` that says which columns the folders give, or None. By default, the readers of
+            Parquet, CSV and JSON turn folders such as ``year=2024`` into columns of text.
+        partition_filter: a function that takes the list of all paths, and returns those to read.
+        shuffle: "files" or a `FileShuffleConfig` reads the files in random order. By default they are not shuffled.
+        arrow_open_stream_args: arguments of Arrow's ``open_input_stream``, such as a "compression" that a file's name
+            does not show. `read_parquet` refuses them.
     """
 
     filesystem: FileSystem | None

@@ -64,16 +64,20 @@ class SaveMode(enum.StrEnum):
 
 
 class WriteOptions(ComputeOptions, total=False):
-    """Options of all writers of files.
+    """The options of all writers of files. All keys of `ComputeOptions` are accepted too.
 
     Attributes:
-        mode: a `SaveMode`, by default "append".
-        min_rows_per_file: each task but the last gets at least so many rows to write. It was called num_rows_per_file.
-        max_rows_per_file: no file has more.
-        filesystem: one of Arrow or fsspec; by default the one that the path or URI names.
-        filename_provider: chooses the names that the files get when the write has succeeded.
-        try_create_dir: False needs the folder to exist.
-        arrow_open_stream_args: for Arrow's open_output_stream, such as a "compression".
+        mode: what happens if the folder has files: "append", which is the default, "overwrite", "ignore" or "error".
+            See `SaveMode`.
+        min_rows_per_file: each task but the last gets at least this number of rows to write. By default there is no
+            minimum.
+        num_rows_per_file: another name for ``min_rows_per_file``.
+        max_rows_per_file: the greatest number of rows in a file. By default there is no limit.
+        filesystem: a file system of Arrow or fsspec. By default, the path or the URI determines it.
+        filename_provider: chooses the names that the files get when the write has succeeded. By default, the names are
+            unique, and sort in the order of the rows.
+        try_create_dir: by default, the folder is created. With False, it must exist.
+        arrow_open_stream_args: arguments of Arrow's ``open_output_stream``, such as a "compression".
     """
 
     mode: SaveMode | Literal["append", "overwrite", "ignore", "error"]
