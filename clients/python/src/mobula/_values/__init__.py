@@ -1,15 +1,15 @@
-"""Values to bytes and back: what put, results and arguments are made of.
+"""Serializes and deserializes values: the objects of put, and the arguments and results of calls.
 
-Between Python processes a value is a pickle of protocol 5 whose large parts (arrays, bytes, data frames) stay out of
+Between Python processes, a value is a pickle of protocol 5. Its large parts (arrays, bytes, data frames) stay out of
 band, so that they are copied once into shared memory and read there without a copy. Single plain values and numeric
-arrays are written in the portable form of docs/internals/values.md instead, which every language reads, and so is
-everything that is asked to be portable. Reading takes both.
+arrays use the portable form of docs/internals/values.md instead, which every language reads. So does any value for
+which the caller asks for that form. The reader accepts both forms.
 
-Refs inside a value are collected while it is pickled: the ref writes its number in the list of the pack that is in
-progress in this thread, and looks its id up under that number when it is unpickled.
+The refs inside a value are collected while it is pickled. Each ref adds its id to the list of the value that this
+thread is packing, and the pickle stores the index. Unpickling looks the id up by that index.
 
-What a worker cannot import is pickled by value as cloudpickle does: lambdas, local functions and classes, all of
-``__main__``, modules given to ``register_pickle_by_value``, and modules that were made without a file.
+Code that a worker cannot import is pickled by value, as in cloudpickle. This applies to lambdas, local functions and
+classes, all of ``__main__``, modules given to ``register_pickle_by_value``, and modules that have no file.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> object:
-    """Give what is rarely used, and imported then."""
+    """Import the rarely used names on first use."""
     if name in ("FailureTuple", "inspect_serializability"):
         from mobula._values import inspect
 
@@ -66,7 +66,7 @@ def __getattr__(name: str) -> object:
 
 
 def _errors() -> ModuleType:
-    """Give what pickles exceptions, imported when one is pickled."""
+    """Import and return the module that pickles exceptions. This happens only when an exception is pickled."""
     from mobula._values import errors
 
     return errors

@@ -1,4 +1,4 @@
-"""Pickling of Arrow arrays that sends only what an array holds.
+"""Pickles Arrow arrays without the data that their rows do not use.
 
 A slice keeps the buffers of the array that it was cut from, and Arrow pickles those buffers whole. For most types
 ``concat_arrays`` copies only the slice. It keeps all data of views, dictionaries, list views and dense unions, so
@@ -13,10 +13,10 @@ from typing import Any
 import pyarrow as pa
 
 _SLACK = 1024
-"""So many bytes more than an array needs do not matter."""
+"""The number of unused bytes that an array may keep without being compacted."""
 
 _DICTIONARY_SLACK = 16 << 10
-"""The same for a dictionary.
+"""The number of unused bytes that a dictionary may keep without being compacted.
 
 Removing entries changes the indices and the categories that pandas sees, so small dictionaries stay whole.
 """
@@ -26,7 +26,7 @@ _SINGLE_ROWS_MAX = 1000
 
 
 def reducers() -> dict[type, Callable[[Any], Any]]:
-    """Returns what pickles arrays, by their classes; tables, batches and the columns of data frames consist of them."""
+    """Returns the reducer of each array class. Tables, batches and the columns of data frames consist of arrays."""
     from pyarrow import lib  # pyright: ignore[reportAttributeAccessIssue]
 
     return {t: _reduce for t in vars(lib).values() if isinstance(t, type) and issubclass(t, lib.Array)}
@@ -49,7 +49,7 @@ def _reduce(array: Any) -> Any:
 
 
 def _compact(array: Any) -> Any:
-    """Returns an array of the same type and values that keeps little else.
+    """Returns an array with the same type and values, and with little unused data.
 
     It returns the array itself if there is little to save.
     """
@@ -60,7 +60,7 @@ def _compact(array: Any) -> Any:
         smaller = _rebuild(array) if _has_references(array.type) else _trim(array)
         return smaller if _is_wasteful(size, smaller.get_total_buffer_size()) else array
     except (pa.ArrowException, NotImplementedError):
-        return array  # This version of Arrow cannot measure or copy the type, so the array goes with all that it keeps.
+        return array  # This version of Arrow cannot measure or copy the type, so the array is sent whole.
 
 
 def _is_wasteful(size: int, needed: int, slack: int = _SLACK) -> bool:

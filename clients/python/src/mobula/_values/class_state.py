@@ -50,7 +50,7 @@ _INTERNAL = {
     "_hashable_values_", "_member_map_", "_member_names_", "_unhashable_values_", "_unhashable_values_map_",
     "_value2member_map_",
 }  # fmt: skip
-"""The mutable attributes that belong to Python."""
+"""The attributes that Python itself manages, and that may be mutable containers."""
 _HOOKS = ("__getstate__", "__reduce__", "__reduce_ex__")
 
 _owners: WeakKeyDictionary[types.FunctionType, int] = WeakKeyDictionary()
@@ -170,7 +170,7 @@ class ClassState:
 
     def _visit_function(self, function: types.FunctionType) -> None:
         code = function.__code__
-        # by dataclasses
+        # dataclasses generates the functions with these names
         generated = code.co_qualname.startswith(("__create_fn__.", "_recursive_repr.", "recursive_repr."))
         if not generated and _depends_on_identity(code):
             raise SharedStateError
@@ -192,7 +192,7 @@ class ClassState:
 def _annotations(owner: object) -> object:
     try:
         return owner.__annotations__
-    except Exception as e:  # from Python 3.14 on, reading them evaluates the user's expressions
+    except Exception as e:  # from Python 3.14 on, reading annotations evaluates the user's expressions
         raise SharedStateError from e
 
 

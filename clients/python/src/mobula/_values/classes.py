@@ -54,7 +54,7 @@ _by_class: dict[int, _Entry] = {}  # by id, because a metaclass may make differe
 _by_data: dict[bytes, _Entry] = {}
 _refused: WeakValueDictionary[int, type] = WeakValueDictionary()
 _loading: dict[object, int] = {}  # the thread of each load in progress
-_disturbed: set[object] = set()  # the loads during which another thread has loaded too
+_disturbed: set[object] = set()  # the loads that overlapped with a load in another thread
 
 
 def clear() -> None:

@@ -47,7 +47,7 @@ def deferred(decode: Callable[[], T]) -> T:
         _thread.deferring = False
         try:
             _restore()
-        except BaseException:  # a signal handler has raised it
+        except BaseException:  # a signal handler raised the exception
             _restore()
             raise
 

@@ -1,4 +1,4 @@
-"""Why a value cannot be pickled: the search for the culprit, and its report for people."""
+"""Finds the part of a value that cannot be pickled, and reports it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, TextIO
 
 _TRIED_MAX = 2000
-"""Most parts that one search pickles."""
+"""The maximum number of parts that one search pickles."""
 
 
 class FailureTuple:
@@ -29,7 +29,7 @@ class FailureTuple:
 
 
 def _short(obj: object, most: int = 200) -> str:
-    """Return the repr of an object, which may fail or be endless."""
+    """Return a shortened repr of an object, even if its repr raises or is very long."""
     try:
         text = repr(obj)
     except Exception as e:
@@ -38,7 +38,7 @@ def _short(obj: object, most: int = 200) -> str:
 
 
 def parts(obj: Any) -> Iterator[tuple[str, object]]:
-    """Yield what a value is pickled of, each with the step that leads there."""
+    """Yield the parts that are pickled with a value, each with its step in the path, such as ``.name``."""
     if isinstance(obj, types.FunctionType):
         closure = inspect.getclosurevars(obj)
         for name, part in (*closure.nonlocals.items(), *closure.globals.items()):
@@ -81,7 +81,7 @@ def parts(obj: Any) -> Iterator[tuple[str, object]]:
 
 
 def _state(obj: Any) -> Iterator[tuple[str, object]]:
-    """Yield the parts of an instance: what __getstate__ gives, or its attributes."""
+    """Yield the parts of an instance: the result of __getstate__, or else its attributes."""
     try:
         state = obj.__getstate__()
     except Exception:
@@ -98,9 +98,10 @@ def _state(obj: Any) -> Iterator[tuple[str, object]]:
 
 
 def find(obj: object, failure: Callable[[object], BaseException | None]) -> tuple[str, object]:
-    """Return the way to the innermost part that cannot be pickled, as ``[0].model.lock``, and that part.
+    """Return the path to the innermost part that cannot be pickled, such as ``[0].model.lock``, and that part.
 
-    `failure` says why a part cannot be pickled, or None. What cannot be pickled only as a whole is found itself.
+    `failure` returns the reason why a part cannot be pickled, or None. If an object fails although none of its parts
+    does, the result is that object.
     """
     path = ""
     tried = 0
@@ -120,7 +121,7 @@ def find(obj: object, failure: Callable[[object], BaseException | None]) -> tupl
 
 
 def _safely(steps: Iterator[tuple[str, object]]) -> Iterator[tuple[str, object]]:
-    """Yield from an iterator over an object of the user, which may raise anything."""
+    """Yield from an iterator that inspects a user's object, and stop if it raises an exception."""
     while True:
         try:
             step = next(steps)
@@ -132,7 +133,7 @@ def _safely(steps: Iterator[tuple[str, object]]) -> Iterator[tuple[str, object]]
 
 
 class _Report:
-    """The search as a tree of lines."""
+    """Prints the search as an indented tree."""
 
     def __init__(self, out: TextIO) -> None:
         self.out = out
@@ -147,7 +148,7 @@ class _Report:
         return f"\x1b[31m{text}\x1b[39m" if self.color else text
 
     def check(self, obj: object, name: str, parent: object, path: str, depth: int) -> bool:
-        """Check one part and, if it cannot be pickled, what it is made of; return whether it can."""
+        """Return whether a part can be pickled. If it cannot, check its own parts too."""
         from mobula import _values
 
         error = _values.try_dumps(obj)

@@ -1,4 +1,4 @@
-"""What is done with a value, by its class: plain values, arrays and refs are told apart from what is pickled."""
+"""Classifies values by their class, to tell plain values, arrays and refs from values that must be pickled."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ BYTES = 3
 FLAT = 4
 ARRAY = 5
 REF = 6
-"""Kinds of values; 0 is for all others."""
+"""The kinds of values. All other values have the kind 0."""
 
 KINDS: dict[type, int] = {
     type(None): ATOM,
@@ -29,17 +29,17 @@ KINDS: dict[type, int] = {
     list: FLAT,
     dict: FLAT,
 }
-"""The kinds of values of exactly these classes."""
+"""The kind of each class. An entry does not apply to subclasses."""
 
 arguments: list[type] = []
-"""The class of the refs that the node resolves where they are arguments, once there is one."""
+"""The class of the refs that the node resolves when they are arguments. The list is empty until `ref_hooks` runs."""
 
 serializers: dict[type, tuple[Callable[[Any], object], Callable[[Any], object]]] = {}
 """The serializer and the deserializer of the classes that have them."""
 
 
 def learn(t: type) -> int:
-    """Return what is done with values of a class that was not met before, and remember it."""
+    """Return the kind of a class that is not in KINDS. Add the class if it is a ref or an array."""
     if t in serializers:
         return 0
     if arguments and issubclass(t, arguments[0]):

@@ -15,7 +15,7 @@ from typing import Any
 
 
 class _Call:
-    """Stands for the result of a call, which the reader of the pickle makes."""
+    """Represents the result of a call that is made when the pickle is loaded."""
 
     __slots__ = ("_reduced",)
 
@@ -34,7 +34,7 @@ _FIND = _Call(getattr, _Call(import_module, "mobula._values"), "find_loader", ev
 
 
 def with_fallback(function: Callable[..., Any], expression: str) -> Callable[..., Any]:
-    """Returns what a reducer uses in place of the function.
+    """Returns the callable that a reducer must use in place of the function.
 
     Stored pickles contain the function's name, so that name must not change.
     """

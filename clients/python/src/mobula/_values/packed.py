@@ -1,4 +1,4 @@
-"""A value on its way: its format, its bytes, its refs."""
+"""Defines a serialized value, which consists of a format, bytes and refs."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ class Packed(NamedTuple):
     format: int
     meta: bytes
     buffers: list[Buffer]
-    """Out-of-band bytes, each contiguous, counted by `len`; they may alias the user's memory until they were sent."""
+    """Contiguous out-of-band buffers whose `len` is in bytes. They may alias the user's memory until they are sent."""
     refs: list[bytes]
     """Ids of the objects and actors inside, 20 bytes each, in the order in which the metadata numbers them."""
     size: int
     """Length of the metadata and all buffers in bytes."""
     keep: object = None
-    """What must live until the value was sent: the refs inside, which hold their objects."""
+    """The refs inside the value. They keep their objects alive, so they must live until the value has been sent."""

@@ -65,9 +65,10 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
     missing = dataclasses.MISSING
 
     class Pickler(_cloudpickle.Pickler):  # type: ignore[misc]
-        """cloudpickle's pickler, with additions.
+        """Extends cloudpickle's pickler.
 
-        They are shortcuts for arrays and importable code, custom serializers, and a live registry.
+        It adds shortcuts for arrays and importable code, and custom serializers. Its dispatch table also picks up
+        reducers that are registered later.
         """
 
         dispatch_table: ClassVar[dict[type, Any]] = {**_cloudpickle.Pickler.dispatch_table, CodeType: reduce_bytecode}
@@ -87,7 +88,7 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
                 return _reduce_array(obj) if is_plain_array(obj) else NotImplemented
             if t is FunctionType or issubclass(t, type):
                 return NotImplemented if id(obj) in _code.known else self.reduce_code(obj)
-            if obj is missing:  # The fields of a dataclass have it for "no default", and are compared with `is`.
+            if obj is missing:  # Dataclass fields use MISSING for "no default", and compare it with `is`.
                 return getattr, (dataclasses, "MISSING")
             if serializers and t in serializers:
                 serializer, deserializer = serializers[t]
@@ -223,7 +224,7 @@ def reduce_bytecode(code: CodeType) -> tuple[Any, ...]:
     from mobula import _cloudpickle
 
     arguments = list(_cloudpickle.Pickler.dispatch_table[CodeType](code)[1])
-    # cloudpickle 3.1.3 omits it, so tracebacks would show no file and no line
+    # cloudpickle 3.1.3 omits the file name, so tracebacks would show no file and no line
     arguments[_FILENAME] = "".join(code.co_filename)
     return load_code, (_PYTHON, *arguments)
 
@@ -310,7 +311,8 @@ def _explain(e: Exception, value: object, what: str, names: Sequence[str]) -> No
         ) from e
     if try_dumps(value) is None:
         return  # the value can be pickled, so a signal handler raised the error
-    explained = str(e).endswith(".")  # the object refused with its own advice, so none of its parts is the cause
+    # the object raised an error with its own advice, so none of its parts is the cause
+    explained = str(e).endswith(".")
     path, culprit = inspect.find(
         value, (lambda part: why if str(why := try_dumps(part)) == str(e) else None) if explained else try_dumps
     )

@@ -1,4 +1,4 @@
-"""Bytes to values."""
+"""Deserializes values."""
 
 from __future__ import annotations
 
@@ -15,15 +15,16 @@ from mobula._values.refs import load_ref, local
 from mobula._wire.hot import decode_scalar
 
 _MANY = 16
-"""From so many refs in a value on, they are made together."""
+"""If a value has at least this many refs, they are created in one batch."""
 _LARGE = 16 << 10
-"""From so many bytes of metadata on, the garbage collector is deferred."""
+"""If the metadata has at least this many bytes, the garbage collector is deferred."""
 
 
 def unpack(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> object:
-    """Return the value that was packed; for format ERROR the exception that get raises.
+    """Return the value that was packed. For the format ERROR, return the exception that get raises.
 
-    Arrays alias their buffers, read-only if those are. A value that cannot be unpickled is a RaySystemError.
+    Arrays alias their buffers, and are read-only if the buffers are. A value that cannot be unpickled raises
+    RaySystemError.
     """
     if format == PICKLE5:
         return _loads(meta, buffers, refs)
@@ -53,7 +54,7 @@ def unpack_all(stored: Sequence[tuple[int, Buffer, Sequence[Buffer], Sequence[by
 
 
 def unpack_args(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> list[object]:
-    """Return the arguments of a call as a list of the caller's own, None where a resolved ref belongs."""
+    """Return a call's arguments as a list that the caller may change. None marks the place of a resolved ref."""
     args = unpack(format, meta, buffers, refs)
     if not isinstance(args, list):
         raise msgpack.FormatError("the arguments of a call that are not a list")
@@ -61,9 +62,9 @@ def unpack_args(format: int, meta: Buffer, buffers: Sequence[Buffer], refs: Sequ
 
 
 class _ManyRefs(pickle.Unpickler):
-    """Opens a value with many refs.
+    """Unpickles a value with many refs.
 
-    They are created and held together, and looked up by number without a call in Python.
+    The refs are created and held in one batch. Each is then looked up by its index without a call of Python code.
     """
 
     def __init__(self, meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> None:
@@ -71,7 +72,7 @@ class _ManyRefs(pickle.Unpickler):
         self._refs = msgpack.HOOKS.many_from_wire(refs)
 
     def find_class(self, module_name: str, global_name: str, /) -> Any:
-        """Returns what a name stands for."""
+        """Returns the global with this name, but replaces `load_ref` by a lookup in the list of refs."""
         if global_name == "load_ref" and module_name == load_ref.__module__:
             return self._refs.__getitem__
         return super().find_class(module_name, global_name)
@@ -109,7 +110,7 @@ def _unpickling_failed(e: Exception) -> Exception:
 
 
 def _open_pickle(stream: Buffer, buffers: list[Buffer]) -> object:
-    """Open a Python object inside a portable value."""
+    """Unpickle a Python object inside a portable value."""
     return _loads(stream, buffers, local.unpacking or ())
 
 

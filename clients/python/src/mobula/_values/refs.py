@@ -1,4 +1,4 @@
-"""The refs inside of values: collected while a value is packed, looked up by their numbers while it is unpacked."""
+"""Collects the refs inside a value while it is packed, and looks them up by index while it is unpacked."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from mobula._values.kinds import KINDS, REF, arguments
 
 
 class Frame:
-    """The refs of one pack that is in progress."""
+    """The refs of a value that is being packed."""
 
     __slots__ = ("ids", "owners")
 
@@ -23,7 +23,7 @@ class Frame:
 
 
 class Local(threading.local):
-    """What this thread is packing and unpacking, innermost."""
+    """The refs of the innermost values that this thread is packing and unpacking."""
 
     packing: Frame | None = None
     unpacking: Sequence[bytes] | None = None
@@ -38,11 +38,11 @@ def ref_hooks(
     from_wire: Callable[[bytes, str | None], object],
     argument: type,
 ) -> None:
-    """Say how refs and actor handles enter and leave values; the ref module does so when it is imported.
+    """Set the functions that encode and decode refs and actor handles. The ref module calls this on import.
 
-    `is_ref` are their classes, `argument` the one of them whose top-level arguments are resolved by the node. `to_wire`
-    gives the id (20 bytes), and the class name of an actor handle; `from_wire` makes a ref, or the handle of an actor
-    of that class.
+    `is_ref` has the classes of refs and handles. `argument` is the class whose instances the node resolves when they
+    are top-level arguments. `to_wire` returns the id (20 bytes), and for an actor handle also the class name.
+    `from_wire` creates a ref, or the handle of an actor of the named class.
     """
     hooks = msgpack.HOOKS
     hooks.is_ref = is_ref if isinstance(is_ref, tuple) else (is_ref,)
@@ -58,22 +58,23 @@ def ref_hooks(
 def session_hooks(
     many_from_wire: Callable[[Sequence[bytes]], list[Any]], keep: Callable[[bytes, object], None]
 ) -> None:
-    """Sets two functions for refs.
+    """Sets the two functions for refs that the session provides.
 
-    One lets many refs enter a process at once, where that is cheaper than one by one. The other keeps a ref until the
-    session ends.
+    `many_from_wire` creates many refs at once, which can be cheaper than creating them one by one. `keep` keeps a ref
+    until the session ends.
     """
     msgpack.HOOKS.many_from_wire = many_from_wire
     msgpack.HOOKS.keep = keep
 
 
 def collect_ref(object_id: bytes, owner: object) -> int | bytes:
-    """Returns what a pickle has for a ref.
+    """Returns the value that represents a ref in a pickle.
 
-    That is its number in the list of this thread's pack in progress. `owner` lives until it was sent.
+    While this thread is packing a value, the result is the ref's index in that value's list. `owner` then stays alive
+    until the value has been sent.
 
-    Outside of a pack, as in a user's own pickle, it is the id, and this process keeps `owner` from then on: nobody
-    knows where the bytes go. Where RAY_allow_out_of_band_object_ref_serialization is 0, that is refused.
+    Otherwise, as in a user's own pickle, the result is the id. This process then keeps `owner` from now on, because it
+    cannot know where the bytes go. If RAY_allow_out_of_band_object_ref_serialization is 0, it raises instead.
     """
     frame = local.packing
     if frame is None:
@@ -97,9 +98,9 @@ def _keep(object_id: bytes, owner: object) -> bytes:
 
 
 def ref_at(number: int | bytes) -> bytes:
-    """Returns the id of a ref from what a pickle has for it.
+    """Returns the id of a ref, given the value that represents the ref in a pickle.
 
-    That is its number in the value that this thread is unpacking, or its id.
+    That value is either the id itself, or an index into the refs of the value that this thread is unpacking.
     """
     if isinstance(number, bytes):
         return number
@@ -113,12 +114,12 @@ def ref_at(number: int | bytes) -> bytes:
 
 
 def load_ref(number: int | bytes) -> object:
-    """Make the ref with a number of the value that is being unpacked, or with an id.
+    """Create a ref from its id, or from its index in the value that is being unpacked.
 
     Pickles of refs name this function.
     """
     try:
         object_id = local.unpacking[number]  # type: ignore[index]
     except (TypeError, IndexError):
-        object_id = ref_at(number)  # which says what is wrong
+        object_id = ref_at(number)  # returns an id unchanged, and raises a clear error for a bad index
     return msgpack.HOOKS.from_wire(object_id, None)

@@ -1,8 +1,8 @@
-"""Creates torch storages over existing memory that can be resized, like the storages that pickle creates.
+"""Creates resizable torch storages over existing memory. The storages that pickle creates are resizable too.
 
-torch resizes a storage by copying it into memory from the storage's allocator, whoever owns the old memory. But its
-Python API gives a storage over existing memory no allocator. So this module sets two fields of the C++ object
-``StorageImpl``. Their offsets differ between versions of torch, and are found by examining storages with known
+torch resizes a storage by copying it into memory from the storage's allocator, regardless of who owns the old memory.
+But its Python API gives no allocator to a storage over existing memory. So this module sets two fields of the C++
+object ``StorageImpl``. Their offsets differ between versions of torch, and are found by examining storages with known
 contents. If they are not found, nothing is written, and the caller copies instead.
 """
 

@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 
 class _Range(NamedTuple):
-    """Contains the positions of all elements of a view.
+    """A range that contains the positions of all elements of a view.
 
-    If the period is not 0, it contains their remainders after division by the period.
+    If the period is not 0, the range contains those positions modulo the period.
     """
 
     period: int
@@ -73,6 +73,6 @@ def _range_of(offset: int, shape: tuple[int, ...], strides: tuple[int, ...]) -> 
     spans = [stride * (size - 1) for stride, size in steps]
     period = steps[-1][0] if steps else 0
     width = 1 + sum(spans[:-1])
-    if width < period and offset % period + width <= period:  # some columns of a tensor
+    if width < period and offset % period + width <= period:  # the view selects some columns of a tensor
         return _Range(period, offset % period, offset % period + width)
     return _Range(0, offset, offset + 1 + sum(spans))

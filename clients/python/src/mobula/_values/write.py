@@ -1,4 +1,4 @@
-"""Values, and the arguments of calls, to bytes."""
+"""Serializes values and the arguments of calls."""
 
 from __future__ import annotations
 
@@ -15,18 +15,17 @@ from mobula._values.pickling import pack_pickle
 from mobula._wire.hot import encode_scalar
 
 _FLAT_MAX = 32
-"""Most elements of a list or tuple that is looked through for being plain."""
+"""The maximum length of a list, tuple or dict that `_is_flat` examines."""
 
 _new_tuple = tuple.__new__  # creates a Packed in half the time of its constructor
 _NO_ARGUMENTS = Packed(PICKLE5, pickle.dumps([], 5), [], [], len(pickle.dumps([], 5)))
 
 
 def pack(value: object, *, portable: bool = False) -> Packed:
-    """Return a value, a result or what is put, ready to be sent.
+    """Serialize a task's result or the value of a put.
 
-    None, bool, int, float, str, bytes and numeric numpy arrays take the portable form, all else is pickled, unless
-    `portable` asks for the portable form of everything. A value that cannot be sent is a TypeError with the path to the
-    culprit.
+    None, bool, int, float, str, bytes and numeric numpy arrays take the portable form. Other values are pickled, unless
+    `portable` is true. A value that cannot be sent raises TypeError, with the path to the offending part.
     """
     if (meta := encode_scalar(value)) is not None:
         return _new_tuple(Packed, (MSGPACK, meta, [], [], len(meta), None))
@@ -57,17 +56,17 @@ _ATOMS: dict[type, Callable[[Any], bytes]] = {
     float: lambda v: forms.PACK_F64(0xCB, v),
     complex: lambda v: forms.extension(forms.EXT_COMPLEX, struct.pack("<2d", v.real, v.imag)),
 }
-"""The portable forms of the values that have no parts."""
+"""The encoders of the portable form for scalar values."""
 
 
 def pack_args(
     args: tuple[object, ...], kwargs: dict[str, object], *, portable: bool = False, function: str = ""
 ) -> tuple[Packed, list[tuple[int, bytes]], list[str]]:
-    """Return the arguments of a call as one value, the refs among them, and the names of those given by name.
+    """Return a call's arguments as one value, the refs among them, and the names of the keyword arguments.
 
-    The value is a list, the positional arguments first. A top-level ref stands there as None, and in the second result
-    as its position and object id. Between Python processes a ref from a generated stub stands there as True, so that
-    the worker converts its value to the parameter's type. `function` is for the text of errors.
+    The value is a list that begins with the positional arguments. A top-level ref is replaced by None, and the second
+    result has its position and its object id. Between Python processes, a ref from a generated stub is replaced by
+    True, so that the worker converts its value to the parameter's type. `function` is used only in error messages.
     """
     names = list(kwargs) if kwargs else []
     items = [*args, *kwargs.values()] if kwargs else list(args)
@@ -107,12 +106,12 @@ def pack_args(
 
 
 def pack_definition(obj: object, *, name: str = "") -> Packed:
-    """Return the code of a function or class, which refs it captured included."""
+    """Serialize the code of a function or a class, including the refs that it has captured."""
     return pack_pickle(obj, name or getattr(obj, "__qualname__", "the definition"), separate_classes=False)
 
 
 def _is_flat(items: Any) -> bool:
-    """Report whether a list, tuple or dict holds nothing but a few plain values, so that plain pickle serves."""
+    """Report whether a list, tuple or dict has only a few plain values, so that the standard pickler suffices."""
     if len(items) > _FLAT_MAX:
         return False
     for x in items:
@@ -123,7 +122,7 @@ def _is_flat(items: Any) -> bool:
 
 
 def _is_unicode(s: str) -> bool:
-    """Report whether text has a UTF-8 form; Python's may hold lone surrogates."""
+    """Report whether a string can be encoded as UTF-8. A Python string may contain lone surrogates, which cannot."""
     if s.isascii():
         return True
     try:
@@ -148,7 +147,7 @@ def _pack_portable(value: object, function: str = "") -> Packed:
 
 
 class _LargeBytes:
-    """Bytes among the arguments that are long enough to go out of band."""
+    """Wraps bytes that are long enough to be pickled out of band."""
 
     __slots__ = ("data",)
 

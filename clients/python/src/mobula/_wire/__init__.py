@@ -1,4 +1,5 @@
-"""What goes over a session's socket.
+"""The protocol on a session's socket.
 
-These are the frames, the connection that carries them, and the inner loops, in C where it was built.
+This package has the frames, the connection that carries them, and the inner loops. The loops run in C if the extension
+was built.
 """

@@ -1,13 +1,13 @@
-"""Frames over a stream socket.
+"""Sends and receives frames over a stream socket.
 
-`Conn` reads into one buffer and hands out the bytes that came; it writes frames that were appended in as few system
-calls as it can, with descriptors beside those that take one.
+`Conn` reads into one buffer, and exposes the bytes that it has received. It writes the appended frames in as few system
+calls as possible, and passes a file descriptor with each frame that needs one.
 
-Python may interrupt the main thread by an exception (Ctrl-C, a cancelled task) wherever it looks at signals: after a
-call has returned and when a loop goes round. What a system call moved must not be forgotten then, or the stream of
-bytes would lose its place. So the number that it returned is noted in a list by the interpreter's C code, before any
-signal is looked at: `note.extend(map(call, arguments))`; and the state is changed by plain assignments, between which
-no signal is looked at.
+An exception (Ctrl-C, a cancelled task) can interrupt the main thread wherever Python checks for signals: after a call
+returns, and at each iteration of a loop. If the number of bytes that a system call transferred were lost then, the
+connection would lose its position in the stream. So `results.extend(map(call, arguments))` makes the interpreter's C
+code store that number in a list before the next check. The state is changed by plain assignments, between which Python
+does not check for signals.
 """
 
 from __future__ import annotations
@@ -30,8 +30,7 @@ from mobula._wire.locks import Lock
 
 _READ_BYTES = 64 << 10
 _POLL_MAX_MS = 1_000_000.0
-"""Longest single wait: whoever waits looks at its deadline and waits again, for as long as it likes, infinity included.
-"""
+"""The limit of a single wait. The caller then checks its deadline and waits again, so the total has no limit."""
 _SOCKET_BYTES = 256 << 10
 """The size of the socket's buffers. The default is 208 KiB on Linux, and 8 KiB on macOS."""
 _FILES_MAX = 16
@@ -44,18 +43,18 @@ _DONT_WAIT = socket.MSG_DONTWAIT
 class Conn(Pipe):
     """One end of a session.
 
-    One thread at a time may receive, and any may write; appending needs the lock that the constructor is given, and so
-    does looking at `out`.
+    Only one thread at a time may receive, but any thread may write. Appending a frame and reading `out` both require
+    the lock that was passed to the constructor.
 
     Attributes:
-        files_in: descriptors that were received beside frames not handled yet, in order; whoever handles such a frame
-            takes the first. -1 is one for which this process had no room.
-        data: bytes that were received; those from `at` on were not handled yet. Only the receiving thread uses them.
-        fresh: whether there may be whole frames among them: so it is from a receive to the end of a dispatch, which an
-            exception may put off.
+        files_in: the descriptors that arrived with frames that are not handled yet, in order. The handler of such a
+            frame takes the first one. -1 stands for a descriptor for which this process had no room.
+        data: the received bytes. Those from `at` on are not handled yet. Only the receiving thread uses them.
+        fresh: whether `data` may contain whole frames. It is true from a receive until the end of the dispatch,
+            which an exception may delay.
         poller: if it is set, a read may poll briefly before it sleeps.
-        out: frames that wait to be written; guarded by the lock.
-        out_bytes: their length together, about; guarded by the lock.
+        out: the frames that wait to be written; guarded by the lock.
+        out_bytes: the approximate total length of those frames; guarded by the lock.
     """
 
     def __init__(self, sock: socket.socket, lock: Lock) -> None:
@@ -77,20 +76,20 @@ class Conn(Pipe):
         self._write_lock = Lock()
         self._writer = 0  # the thread that holds _write_lock
         self._tail = None  # taken from out and not written yet; guarded by _write_lock
-        self._tail_file: int | None = None  # goes with the first byte of _tail
-        self._sent = []  # the note of a send
+        self._tail_file: int | None = None  # the descriptor to send with the first byte of _tail
+        self._sent = []  # the result of the last send, until it is processed
         self._files_out = []  # (index in out, descriptor), ascending; guarded by the lock
         self.files_in: deque[int] = deque()
         self._buffer = bytearray(_READ_BYTES)
         self._buffers = (self._buffer,)
         self._view = memoryview(self._buffer)
-        self._got = []  # the note of a receive
+        self._got = []  # the result of the last receive, until it is processed
         self._poll = select.poll()
         self._poll.register(sock, select.POLLIN)
 
     # --- reading ------------------------------------------------------------------------------------------------------
     def limit_waits(self, seconds: float) -> None:
-        """Makes a read without a timeout give up when nothing has arrived for so many seconds."""
+        """Makes a read without a timeout give up when nothing has arrived for `seconds`."""
         self.wait_ms = round(seconds * 1000)
         self.sock.setsockopt(
             socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", int(seconds), int(seconds % 1 * 1e6))
@@ -103,11 +102,10 @@ class Conn(Pipe):
         return bool(poll.poll(0))
 
     def receive(self, timeout: float | None = None) -> bool:
-        """Reads once, waiting for the first byte up to timeout seconds (None: without limit), and appends to data.
+        """Reads once, and appends to `data`. Returns False if nothing arrived.
 
-        False when nothing came.
-
-        Raises Broken at the end of the stream, and when it fails.
+        It waits up to `timeout` seconds for the first byte, or without limit if `timeout` is None. It raises Broken at
+        the end of the stream, and if the read fails.
         """
         got = self._got
         if not got:
@@ -144,14 +142,14 @@ class Conn(Pipe):
                 fds = array.array("i")
                 fds.frombytes(data[: len(data) - len(data) % fds.itemsize])
                 self.files_in.extend(fds)
-        if flags & socket.MSG_CTRUNC:  # this process has no descriptor left for the one that came
+        if flags & socket.MSG_CTRUNC:  # this process had no room for the descriptor that was sent
             self.files_in.append(-1)
         if len(self.files_in) > _FILES_MAX:
             raise ProtocolError("descriptors beside frames that take none")
         self._got[0] = (self._got[0][0], [], 0, None)
 
     def next_frame(self) -> tuple[int, bytes] | None:
-        """Returns kind and payload of the next frame in data, for handshakes; None when there is no whole one."""
+        """Returns the kind and payload of the next frame in `data`, or None if it is incomplete. Handshakes use it."""
         data = self.data
         at = self.at
         if len(data) - at < HEADER_SIZE:
@@ -167,17 +165,17 @@ class Conn(Pipe):
 
     # --- writing ------------------------------------------------------------------------------------------------------
     def append_file(self, kind: int, payload: bytes, fd: int) -> None:
-        """Appends a frame with a descriptor beside it, which is duplicated. Needs the lock."""
+        """Appends a frame that is sent with a duplicate of the descriptor fd. The caller must hold the lock."""
         data = frame(kind, payload)
         at = len(self.out)
         copy = os.dup(fd)
         self._files_out, self.out = [*self._files_out, (at, copy)], [*self.out, data]
 
     def flush(self) -> bool:
-        """Writes what was appended, after whoever is writing already. Raises Broken.
+        """Writes the appended frames, after any other thread has finished writing. Raises Broken if that fails.
 
-        False when it was called by a signal handler that interrupted this very method: then who was interrupted may, or
-        may not, write it.
+        Returns False if the caller is a signal handler that has interrupted this method. In that case, the interrupted
+        call may or may not write the frames.
         """
         if self._send_now():
             return True
@@ -196,7 +194,7 @@ class Conn(Pipe):
         return True
 
     def _fill_tail(self) -> bool:
-        """Sees to it that _tail has what is to be sent next; False when there is nothing. Needs _write_lock."""
+        """Ensures that _tail has the next bytes to send. Returns False if there are none. Requires _write_lock."""
         if self._sent:
             self._note_sent()
         self._take_deferred()
@@ -245,7 +243,7 @@ class Conn(Pipe):
             os.close(fd)
 
     def close(self) -> None:
-        """Closes the socket and the descriptors that nobody took. Nothing may be used any more."""
+        """Closes the socket and the remaining descriptors. The connection must not be used afterwards."""
         for fd in [*self.files_in, *(fd for _, fd in self._files_out)]:
             if fd >= 0:
                 os.close(fd)
@@ -254,15 +252,15 @@ class Conn(Pipe):
         self.close_socket()
 
     def leave(self, lock: Lock) -> None:
-        """Closes the socket alone, in a forked process, because the rest is the parent's.
+        """Closes only the socket. A forked process calls this, because everything else belongs to the parent.
 
-        The argument lock takes the place of the one that the constructor was given.
+        `lock` replaces the lock that was passed to the constructor.
         """
         self._lock, self._write_lock, self._writer = lock, Lock(), 0
         self.out, self._tail = [], None
         self.close_socket()
 
     def close_socket(self) -> None:
-        self._fd = -1  # the number may soon be that of another file
+        self._fd = -1  # another file may soon reuse the number
         self._stop_deferring()
         self.sock.close()

@@ -9,7 +9,7 @@ from struct import Struct
 
 PROTOCOL_VERSION = 1
 FRAME_MAX = 1 << 20
-"""Longest payload in bytes."""
+"""The maximum length of a payload, in bytes."""
 HEADER = Struct("<IHH")
 HEADER_SIZE = 8
 
@@ -51,16 +51,16 @@ class ProtocolError(Exception):
 
 
 class Broken(ProtocolError):
-    """The connection has ended, or fails.
+    """The connection was closed or has failed.
 
-    No other class says so: a signal handler may raise an OSError in the middle of any system call.
+    Only this class means that. An OSError does not, because a signal handler may raise one during any system call.
     """
 
 
 def interrupts(e: BaseException) -> bool:
-    """Reports whether a signal handler or another thread has raised an exception in the middle of this package's code.
+    """Reports whether a signal handler or another thread raised an exception while this package's code was running.
 
-    It is the program's then, whatever its class, and goes on.
+    Such an exception belongs to the program, whatever its class, so the caller must raise it again.
     """
     trace = e.__traceback__
     while trace is not None and trace.tb_next is not None:
@@ -69,7 +69,7 @@ def interrupts(e: BaseException) -> bool:
 
 
 def varint(n: int) -> bytes:
-    """Returns n, from 0, in protobuf's base-128 form."""
+    """Returns a non-negative integer as a protobuf varint."""
     if n < 16384:
         return _VARINTS[n]
     head = _CONTINUED[n & 127]

@@ -1,7 +1,7 @@
-"""The inner loops of the client: those in C where this package has them, else those in Python.
+"""Selects the implementation of the client's inner loops: C if the extension is available, and otherwise Python.
 
-A package that was built without a C compiler, another kind of Python, and MOBULA_PURE_PYTHON=1 in the environment have
-those in Python. So has macOS, where ``send`` ignores MSG_DONTWAIT.
+The Python loops are used if the package was built without a C compiler, on other implementations of Python, and if
+MOBULA_PURE_PYTHON=1 is set. They are also used on macOS, where ``send`` ignores MSG_DONTWAIT.
 """
 
 from __future__ import annotations

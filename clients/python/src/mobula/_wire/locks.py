@@ -34,7 +34,7 @@ class _InterruptSafeLock:
         self._acquisitions = iter(lock.acquire, False)
 
     def __enter__(self) -> None:
-        # A call of acquire would be followed by a check for signals, and the step of an iterator is not.
+        # Python checks for signals after a call of acquire, but not after a step of an iterator.
         for _ in self._acquisitions:
             return
 

@@ -16,20 +16,20 @@ from time import monotonic_ns
 POLL_NS = 200_000
 """The limit of one poll."""
 SHORT_WAIT_NS = 1_000_000
-"""The reader polls only if its previous wait was shorter.
+"""The reader polls only if its previous wait was shorter than this.
 
 A wait without polling includes up to four wake-ups, so this exceeds POLL_NS.
 """
 GAIN_NS = 30_000
 """The time that a successful poll is assumed to save."""
 BUDGET_START_NS = 1_000_000
-"""Both ends of a call must poll before either succeeds, so the first polls may fail."""
+"""The initial budget. The first polls may fail, because both ends of a call must poll before either succeeds."""
 BUDGET_MAX_NS = 20_000_000
-"""Lets polling continue after another thread has had the core for a few time slices."""
+"""The largest budget. It lets polling continue after another thread has had the core for a few time slices."""
 PAUSE_FACTOR = 100
-"""Failed polls take at most about 1 % of the time."""
+"""The ratio of a pause to the lost time. With this ratio, failed polls take at most about 1 % of the time."""
 LOSS_MAX_NS = 10_000_000
-"""The most that one poll costs. Otherwise a process that was stopped during a poll would not poll for hours."""
+"""The most that one poll is charged. Otherwise a process that was stopped during a poll would not poll for hours."""
 
 
 class Poller:

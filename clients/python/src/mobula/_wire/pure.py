@@ -105,7 +105,7 @@ class Pipe:
         """
 
     def _stop_deferring(self) -> None:
-        """Discards that output, and stops the thread that writes it. Call it before the socket is closed."""
+        """Discards the deferred output, and stops the thread that writes it. Call this before the socket is closed."""
 
     def _receive_now(self, flags: int) -> bool | None:
         """Reads once.
@@ -219,10 +219,10 @@ class Core:
         self._flush()
 
     def flush_within(self, seconds: float) -> None:
-        """Has the pending output written within so many seconds.
+        """Arranges for the pending output to be written within `seconds`.
 
-        In C, that limit holds whatever user code does. Here the flusher writes the output after its own pause, and
-        needs the interpreter lock.
+        In C, that limit holds whatever user code does. In Python, the flusher writes the output after its own pause,
+        and needs the interpreter lock.
         """
         if not self._armed:
             self._arm()
@@ -342,7 +342,7 @@ class Core:
         """
         values = self._values
         me = object()
-        self._burst = 0  # Calls that are made one at a time are no burst, however fast they are.
+        self._burst = 0  # Calls that are made one at a time are not a burst, however fast they are.
         try:
             with self._lock:
                 if self._leader is None and self._pending and object_id in values and object_id not in self._asked:
@@ -439,7 +439,7 @@ class Ref:
             return  # the node releases all holds of this process
         try:
             s = self._session
-            s._released.append(self._id)  # s.release, inlined
+            s._released.append(self._id)  # an inlined copy of s.release
             if not s._armed:
                 s._arm()
         except AttributeError:  # __init__ failed, or the ref has no session
@@ -502,8 +502,8 @@ def done_frame(handle: int, format: int, meta: bytes, run_ns: int) -> bytes:
     return frame(DONE, b"".join(fields))
 
 
-# The following shortcuts for scalars save time only in C, so here they always decline. `_c/scalars.c` says what a
-# scalar is.
+# The following shortcuts for scalars save time only in C. Here they always decline, so the caller takes the general
+# path. `_c/scalars.c` defines which values are scalars.
 
 
 def encode_scalar(value: object) -> bytes | None:

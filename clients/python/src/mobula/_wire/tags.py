@@ -1,6 +1,6 @@
-"""The tags of protobuf fields that are written by hand, where a message of the library would cost too much.
+"""The tags of the protobuf fields that are encoded by hand, because the protobuf library would be too slow.
 
-A tag is what precedes a field's value.
+A tag precedes a field's value.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ def _number(field: int) -> bytes:
 
 
 def _bytes(field: int) -> bytes:
-    """Returns the tag of a field that has its length, a varint, ahead of it."""
+    """Returns the tag of a length-delimited field, whose value is preceded by its length as a varint."""
     return bytes((field << 3 | 2,))
 
 
 TASK_ID = b"\x10"
 OBJECT_ID = b"\x14"
-"""The length of an id, which follows the tag of its field."""
+"""The encoded lengths of the two kinds of ids. The length follows the tag of the id's field."""
 
 VALUE_FORMAT = _number(1)
 VALUE_META = _bytes(2)
@@ -58,6 +58,6 @@ BLOCKED_ROOM = _number(5)
 UNBLOCKED_HANDLE = _number(1)
 
 OBJECT_IDS = _bytes(1)
-"""Of every frame that is a list of objects: Hold, Release, Unpin."""
+"""The tag of the ids in the frames that are lists of objects: Hold, Release and Unpin."""
 
 TRUE = b"\x01"

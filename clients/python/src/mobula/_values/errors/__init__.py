@@ -1,12 +1,13 @@
-"""Errors to ErrorValue messages and back.
+"""Converts exceptions to and from ErrorValue messages.
 
-A failed task sends its exception as a chain of links, outermost first: each has the exception's text and type for every
-language, and its pickle for Python. The stack is the traceback as Python prints it, without Mobula's own frames. The
-reader rebuilds the exception, with its causes, and raises a RayTaskError that is also an instance of its class.
+A failed task sends its exception as a chain of links, outermost first. Each link has the exception's text and type for
+every language, and its pickle for Python. The stack is the traceback as Python prints it, without Mobula's own frames.
+The reader rebuilds the exception with its causes, and raises a RayTaskError that is also an instance of the exception's
+class.
 
-An exception that does not survive pickling is sent as well as it can be: without calling its ``__init__``, then without
-the attributes that cannot be pickled, then as text. A pickle that does not fit into a frame is put as an object,
-to which the error refers. The error keeps a shortened pickle for readers that cannot get that object.
+If an exception does not survive pickling, the writer tries three fallbacks in order: it bypasses ``__init__``, it omits
+the attributes that cannot be pickled, and it sends only the text. A pickle that does not fit into a frame is put as an
+object, to which the error refers. The error keeps a shortened pickle for readers that cannot get that object.
 """
 
 from mobula._values.errors.pickling import class_name, exception_names, open_exception, pickle_exception

@@ -1,4 +1,4 @@
-"""Pickles of exceptions, each as whole as it can be made."""
+"""Pickles exceptions as completely as possible."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ from mobula._values.errors.text import clip_text, one_line
 from mobula._values.msgpack import Buffer
 
 RELATIONS = {"": b"\x00", "cause": b"\x01", "context": b"\x02"}
-"""How the payload of a link begins: whether it is the __cause__ or the __context__ of the link before."""
+"""The first byte of a link's payload. It says whether the link is the __cause__ or __context__ of the previous one."""
 
 _STAND_IN_MAX = 4096
-"""Longest text that takes the place of an argument."""
+"""The maximum length of the text that replaces an argument."""
 
 
 def pickle_exception(exc: BaseException, most: int = sys.maxsize) -> tuple[bytes | None, list[str]]:
-    """Returns a pickle of an exception, or None, and what had to be left out.
+    """Returns the pickle of an exception, or None, and notes about the parts that were omitted.
 
-    The pickle is known to open here, and has at most so many bytes.
+    The pickle has at most `most` bytes, and this process has checked that it can be loaded.
     """
     reason = ""
     for make in (_whole, partial(_bare, most=most // 8)):
@@ -38,7 +38,7 @@ def pickle_exception(exc: BaseException, most: int = sys.maxsize) -> tuple[bytes
 
 
 def _whole(exc: BaseException) -> tuple[bytes, list[str]]:
-    """Pickle an exception as its class has it; fail unless it comes back as it was."""
+    """Pickle an exception in the way that its class defines. Raise if unpickling does not restore it."""
     stream = _values.dumps(exc)
     again = open_exception(stream)
     if type(again) is not type(exc):
@@ -61,9 +61,9 @@ def _too_long(stream: bytes, most: int) -> str:
 
 
 def _bare(exc: BaseException, most: int) -> tuple[bytes, list[str]]:
-    """Pickles an exception so that its __init__ is not called.
+    """Pickles an exception so that loading it does not call its __init__.
 
-    It leaves out what cannot be pickled or has a pickle of more than so many bytes.
+    It omits the parts that cannot be pickled, or whose pickle has more than `most` bytes.
     """
     left_behind: list[str] = []
     if isinstance(exc, BaseExceptionGroup):
@@ -94,7 +94,7 @@ def _stand_in(value: object, failure: BaseException, left_behind: list[str]) -> 
 
 
 def _member(exc: BaseException, most: int, left_behind: list[str]) -> BaseException:
-    """Return a member of an exception group, or its text as an error if it cannot be pickled."""
+    """Return a member of an exception group. If it cannot be pickled, return a RayError with its text."""
     if _fails(exc, most) is None:
         return exc
     left_behind.append(f"a {type(exc).__qualname__} in the exception group was replaced by its text")
@@ -102,7 +102,7 @@ def _member(exc: BaseException, most: int, left_behind: list[str]) -> BaseExcept
 
 
 def _fails(value: object, most: int) -> BaseException | None:
-    """Return why a value cannot be pickled or unpickled, or is too long, or None."""
+    """Return an error if a value cannot be pickled or unpickled, or if its pickle is too long. Else return None."""
     try:
         stream = _values.dumps(value)
         open_exception(stream)
@@ -114,7 +114,7 @@ def _fails(value: object, most: int) -> BaseException | None:
 def _make_bare(cls: type[BaseException], args: tuple[Any, ...], attributes: dict[str, Any]) -> BaseException:
     """Make an exception of a class without calling its __init__."""
     made: BaseException = native_base(cls).__new__(cls, *(args if issubclass(cls, BaseExceptionGroup) else ()))
-    assign = object.__setattr__  # that of the user's class may refuse it, as a frozen dataclass does
+    assign = object.__setattr__  # the __setattr__ of the user's class may raise, as in a frozen dataclass
     set_args(made, args)
     for name, value in attributes.items():
         try:
@@ -125,7 +125,7 @@ def _make_bare(cls: type[BaseException], args: tuple[Any, ...], attributes: dict
 
 
 def open_exception(stream: Buffer) -> Any:
-    """Open what pickle_exception made."""
+    """Load a pickle that pickle_exception returned."""
     import pickle
 
     made = pickle.loads(stream)
@@ -136,14 +136,14 @@ def open_exception(stream: Buffer) -> Any:
 
 def class_name(cls: type) -> str:
     """Return the name of a class in Options.retry_exception_names and in Done.error_names."""
-    registered = cls.__dict__.get("__mobula_error__")  # of an error of another language
+    registered = cls.__dict__.get("__mobula_error__")  # set for an error of another language
     if registered is not None:
         return str(registered)
     return f"{cls.__module__}.{cls.__qualname__}"
 
 
 def exception_names(exc: BaseException) -> list[str]:
-    """Return the names of all classes of which an exception is an instance, but object."""
+    """Return the names of all classes of which an exception is an instance, except for `object`."""
     if isinstance(exc, x.RayTaskError):
         names = [class_name(c) for c in type(exc.cause).__mro__[:-1]]
         return names + [n for c in (x.RayTaskError, x.RayError) if (n := class_name(c)) not in names]

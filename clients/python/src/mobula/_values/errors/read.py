@@ -1,4 +1,4 @@
-"""ErrorValue messages to exceptions."""
+"""Converts ErrorValue messages to exceptions."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from mobula._values.errors.pickling import RELATIONS, class_name, open_exception
 from mobula._values.msgpack import Buffer
 
 known: dict[str, Callable[[pb.ErrorLink], BaseException]] = {}
-"""Factories of exceptions for the errors of other languages that generated packages declare, by registered name."""
+"""Exception factories by registered name. Generated packages declare them for the errors of other languages."""
 
 
 def unpack_error(meta: Buffer, fetch: Callable[[bytes], bytes | None] | None = None) -> BaseException:
     """Return the exception that get raises for an encoded ErrorValue.
 
-    Each call returns a new one, because it gets a traceback.
+    Each call returns a new exception, because raising an exception adds a traceback to it.
 
-    `fetch` returns the stored pickle of a large exception by its object id, or None if that object is lost. Without it,
-    the exception is shortened.
+    `fetch` returns the stored pickle of a large exception by its object id, or None if that object is lost. Without
+    `fetch`, the shortened exception is returned.
     """
     from google.protobuf.message import DecodeError
 
@@ -100,7 +100,7 @@ def _plain(cls: type[x.RayError], v: pb.ErrorValue, begin: str = "") -> Any:
 
 
 def _task_error(v: pb.ErrorValue) -> x.RayTaskError:
-    """Return the RayTaskError of a task that raised, or whose argument's task did."""
+    """Return the RayTaskError of a task that raised an exception, or whose argument came from a failed task."""
     title = split_name(v.function)[1] or "task"
     if not v.chain and v.HasField("cause"):
         inner = from_error_value(v.cause)
@@ -125,7 +125,7 @@ def _is_python(v: pb.ErrorValue) -> bool:
 
 
 def _cause(v: pb.ErrorValue) -> BaseException:
-    """Rebuild what the task raised, with its causes."""
+    """Rebuild the exception that the task raised, with its causes."""
     if not _is_python(v):
         if known and (link := _known_link(v)) is not None:
             return known[link.registered](link)
@@ -184,7 +184,7 @@ def _unreadable(v: pb.ErrorValue, failed: Exception) -> BaseException:
 
 
 def _interrupted(v: pb.ErrorValue) -> x.RayTaskError:
-    """Return the error of a task that was cancelled while it ran, with the place where it was."""
+    """Return the error of a task that was cancelled while it ran, with its traceback at that moment."""
     cause = x.TaskCancelledError(v.task_id.hex() or None, None)
     title = split_name(v.function)[1] or "task"
     return _known(x.RayTaskError(v.function, v.stack, cause, prefix() + title, v.pid), v)  # type: ignore[no-any-return]

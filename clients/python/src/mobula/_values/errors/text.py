@@ -1,4 +1,4 @@
-"""What people read of an exception: its traceback without Mobula's own frames, no longer than an error may be."""
+"""Formats an exception for people: it hides Mobula's own frames, and limits the length of the text."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from mobula import exceptions as x
 
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))) + os.sep
 _HIDDEN = (_PACKAGE, f"{os.sep}cloudpickle{os.sep}cloudpickle.py")
-"""Where frames lie that say nothing to a user."""
+"""The locations of the frames that are hidden, because they do not help a user."""
 
 _TEXT_MAX = 64 << 10
-"""Longest text of an error in bytes."""
+"""The maximum length of an error's text, in bytes."""
 
 
 def format_exception(exc: BaseException) -> str:
@@ -21,12 +21,12 @@ def format_exception(exc: BaseException) -> str:
         te = traceback.TracebackException.from_exception(exc)
         _hide(te, set())
         return "".join(te.format())
-    except Exception as e:  # the user's __str__, or frames whose source cannot be read
+    except Exception as e:  # the user's __str__ raised, or the source of a frame cannot be read
         return f"{type(exc).__qualname__} (its traceback could not be formatted: {type(e).__name__})\n"
 
 
 def _hide(te: traceback.TracebackException, seen: set[int]) -> None:
-    """Take Mobula's frames out of an exception and of all that it hangs together with."""
+    """Remove Mobula's frames from an exception, and from its causes, contexts and group members."""
     todo = [te]
     while todo:
         te = todo.pop()
@@ -52,7 +52,7 @@ def one_line(exc: BaseException) -> str:
 
 
 def clip(text: str) -> str:
-    """Shorten a text to what an error may carry, by its middle; make it Unicode."""
+    """Make a text valid Unicode, and remove its middle if it is too long for an error."""
     b = text.encode(errors="backslashreplace")
     if len(b) > _TEXT_MAX:
         half = _TEXT_MAX // 2 - 40

@@ -1,4 +1,4 @@
-"""Exceptions to ErrorValue messages."""
+"""Converts exceptions to ErrorValue messages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from mobula._values.errors.text import clip, clip_text, format_exception, one_li
 
 _CHAIN_MAX = 32
 _PAYLOAD_MAX = 256 << 10  # limits.md: errorTotal
-"""Most bytes of pickles in one error: an error must fit a frame."""
+"""The maximum total size of the pickles in one error, because an error must fit into a frame."""
 
 
 def pack_exception(
@@ -33,12 +33,13 @@ def pack_exception(
     ran: bool = True,
     store: Callable[[bytes], bytes | None] | None = None,
 ) -> bytes:
-    """Return the ErrorValue of what a task raised.
+    """Return the encoded ErrorValue for an exception that a task raised. No exception makes this function fail.
 
-    `function` is its whole name, `title` what people read above the traceback ("f", "Counter.add"), beside the id and
-    the repr of its actor. A KeyboardInterrupt means that the task was cancelled, a SystemExit that it ended its
-    process. Whatever the exception is, this does not raise. `ran` says whether the function was called. `store` puts a
-    pickle that is too large for the error, and returns the object's id, or None if there is no room.
+    A KeyboardInterrupt means that the task was cancelled. A SystemExit means that the task ended its process.
+
+    `function` is the full name of the task's function, and `ran` says whether that function was called. `title`, such
+    as "f" or "Counter.add", appears above the traceback, with the id and the repr of the actor. `store` puts a pickle
+    that is too large for the error. It returns the object's id, or None if there is no room.
     """
     v = pb.ErrorValue(
         kind=_kind_of(exc, cancelled),  # type: ignore[arg-type]
@@ -65,7 +66,7 @@ def pack_exception(
 
 
 def _headed(above: str, text: str) -> str:
-    """Put what ran, and where, in the place of the line with which Python begins a traceback."""
+    """Replace Python's "Traceback" line by the header `above`, which says which task ran and where."""
     lines = text.split("\n")
     if _HEAD not in lines:
         return f"{above}\n{text}"
@@ -113,7 +114,7 @@ def _write_chain(
 
 
 def _causes(exc: BaseException) -> Iterator[tuple[str, BaseException]]:
-    """Yield an exception and what led to it, as Python's traceback shows it, outermost first."""
+    """Yield an exception and its causes or contexts, outermost first. These are the ones that Python prints."""
     seen: set[int] = set()
     relation = ""
     e: BaseException | None = exc

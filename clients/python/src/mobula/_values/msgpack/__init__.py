@@ -1,12 +1,12 @@
-"""The portable form of values: docs/internals/values.md in Python.
+"""Implements the portable form of values, which docs/internals/values.md specifies.
 
-``encode`` turns plain data into metadata, buffers and ref ids; ``decode`` reads them back. Both work with loops instead
-of recursion, so that neither deep data nor a hostile sender meets the interpreter's recursion limit, and both never
-copy a large buffer: what is encoded may alias the user's memory until it was sent, and what is decoded aliases the
-store.
+``encode`` turns plain data into metadata, buffers and ref ids, and ``decode`` reads them back. Both use loops instead
+of recursion, so that neither deep data nor a hostile sender reaches the interpreter's recursion limit. Large buffers
+are not copied where that is possible. An encoded value may alias the user's memory until it has been sent, and a
+decoded array aliases the store. Decoded bytes and text are copies.
 
-Reading treats its input as hostile: no input makes it raise anything but `FormatError` (or an error of the user's own
-classes), recurse, or allocate more than in proportion to the input's size.
+The reader treats its input as hostile. No input makes it recurse, or allocate memory out of proportion to the input's
+size. It raises only `FormatError`, or an error of the user's own classes.
 """
 
 from mobula._values.msgpack.forms import (

@@ -1,6 +1,7 @@
-"""The forms of the value format.
+"""The building blocks of the value format.
 
-They are its codes, limits and element types, the types that stand for what Python lacks, and single items.
+This module has the format's codes, limits and element types, classes for the types that Python lacks, and the encoders
+of single items.
 """
 
 from __future__ import annotations
@@ -13,11 +14,11 @@ from typing import Any, NamedTuple, NoReturn
 Buffer = bytes | bytearray | memoryview
 
 BYTES_OUT_OF_BAND = 4096
-"""Length in bytes from which bytes and text are buffers."""
+"""Bytes and text with at least this many bytes are sent as separate buffers."""
 ARRAY_OUT_OF_BAND = 1024
-"""Length in bytes from which arrays are buffers."""
+"""Arrays with at least this many bytes are sent as separate buffers."""
 DEPTH_MAX = 1000
-"""Most levels of nesting; beyond it is a cycle, or an attack."""
+"""The maximum depth of nesting. A deeper value is taken to be a cycle or an attack."""
 DIMENSIONS_MAX = 32
 NAME_MAX = 4096
 TEXT_MAX = 65_536
@@ -35,11 +36,11 @@ _SECOND = datetime.timedelta(seconds=1)
 
 
 class FormatError(ValueError):
-    """Bytes are not a value: they are cut short, or break a rule of docs/internals/values.md."""
+    """The bytes are not a valid value: they are truncated, or they break a rule of docs/internals/values.md."""
 
 
 class NotPortableError(TypeError):
-    """A value has no portable form. `path` leads to the culprit from the outermost value, as in ``["model"].lock``."""
+    """A value has no portable form. `path` locates the offending part in the value, as in ``["model"].lock``."""
 
     def __init__(self, reason: str, path: str = "") -> None:
         super().__init__(f"{path}: {reason}" if path else reason)
@@ -52,7 +53,7 @@ class RemoteError(Exception):
 
 
 class Time(datetime.datetime):
-    """A datetime whose nanoseconds do not fill whole microseconds; it keeps them for whoever sends it on."""
+    """A datetime that also has nanoseconds, so that they are not lost when the value is sent on."""
 
     nanosecond: int
     """Nanoseconds beyond the microsecond, 0 to 999."""
@@ -62,7 +63,7 @@ class Time(datetime.datetime):
 
 
 class Duration(datetime.timedelta):
-    """A timedelta whose nanoseconds do not fill whole microseconds; it keeps them for whoever sends it on."""
+    """A timedelta that also has nanoseconds, so that they are not lost when the value is sent on."""
 
     nanosecond: int
     """Nanoseconds beyond the microsecond, 0 to 999."""
@@ -72,7 +73,7 @@ class Duration(datetime.timedelta):
 
 
 class Array(NamedTuple):
-    """An array whose element type or shape neither numpy nor memoryview can hold here, as its raw bytes."""
+    """An array as raw bytes. It is used if neither numpy nor memoryview supports the element type or the shape."""
 
     dtype: str
     """Name of the element type, as in numpy: "bfloat16"."""
@@ -82,11 +83,13 @@ class Array(NamedTuple):
 
 
 class Hooks:
-    """How refs and Python objects enter and leave values; the ref module fills it once.
+    """The functions that encode and decode refs and Python objects inside values. The ref module sets them once.
 
-    `is_ref` are the classes of refs and actor handles. `to_wire` gives the id (20 bytes) of one, and the class name if
-    it is an actor handle. `from_wire` makes one of them, `many_from_wire` refs of many ids; `keep` has a process keep
-    one; `loads` opens a pickle stream with its buffers.
+    * `is_ref` has the classes of refs and actor handles.
+    * `to_wire` returns the id (20 bytes) of a ref or a handle, and the class name if it is a handle.
+    * `from_wire` creates a ref or a handle, and `many_from_wire` creates the refs for many ids.
+    * `keep` keeps a ref or a handle alive in this process.
+    * `loads` loads a pickle stream with its buffers.
     """
 
     __slots__ = ("from_wire", "is_ref", "keep", "loads", "many_from_wire", "to_wire")
@@ -159,7 +162,7 @@ def nano_duration(days: int, seconds: int, microseconds: int, nanosecond: int) -
     return made
 
 
-# Items.
+# Encoders of single items.
 
 
 U32 = struct.Struct("<I").pack
@@ -205,9 +208,9 @@ _FIXED_EXTENSIONS = {1: b"\xd4", 2: b"\xd5", 4: b"\xd6", 8: b"\xd7", 16: b"\xd8"
 
 
 def _head(n: int, c8: int, c16: int, c32: int) -> bytes:
-    """Return the head of something of length n.
+    """Return the header of an item of length n.
 
-    Its first byte is c8 (0: none), c16 or c32, depending on the width of the length.
+    Its first byte is c8, c16 or c32, depending on the width of the length. c8 is 0 if the type has no 8-bit form.
     """
     if n < 1 << 8 and c8:
         return bytes((c8, n))
@@ -219,13 +222,13 @@ def _head(n: int, c8: int, c16: int, c32: int) -> bytes:
 
 
 def short_text(b: bytes) -> bytes:
-    """Return text, given in UTF-8, that stays in the metadata."""
+    """Return the item for UTF-8 text that is stored in the metadata."""
     n = len(b)
     return (0xA0 | n).to_bytes(1, "big") + b if n < 32 else _head(n, 0xD9, 0xDA, 0xDB) + b
 
 
 def short_bytes(b: Buffer) -> bytes:
-    """Return bytes that stay in the metadata."""
+    """Return the item for bytes that are stored in the metadata."""
     return _head(len(b), 0xC4, 0xC5, 0xC6) + b
 
 

@@ -1,4 +1,4 @@
-"""Reading values, from bytes that may be hostile."""
+"""Decodes portable values from bytes that may be hostile."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from mobula._values.msgpack.forms import HOOKS, Array, Buffer, FormatError
 _GET_F64 = struct.Struct(">d").unpack_from
 _GET_F32 = struct.Struct(">f").unpack_from
 
-# Bytes of the number after the first byte 0xc0+i; the type of an forms.extension is counted apart.
+# The width in bytes of the number that follows the first byte 0xc0+i. It excludes the type byte of an extension.
 _WIDTH = (0, 0, 0, 0, 1, 2, 4, 1, 2, 4, 4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4)
 
 
@@ -31,9 +31,9 @@ class Reader:
         self.refs = refs
         self.pos = 0
         self.claims = len(self.data)
-        """How many more elements the heads of lists and maps may announce: each takes a byte at least."""
+        """The number of elements that list and map headers may still announce. Each needs at least one byte."""
         self.used: set[int] = set()
-        """The buffers that were read: each is mentioned once, or a few bytes could ask for endless copies of one."""
+        """The buffers that were read. Each may be used only once, or a small value could cause many large copies."""
         self.zones: dict[int, zones.Zone] | None = None
 
     def read(self) -> object:
@@ -44,11 +44,11 @@ class Reader:
         return value
 
     def value(self) -> object:
-        """Read one item with all that is inside."""
+        """Read one item, including the items nested in it."""
         data = self.data
         size = len(self.data)
         pos = self.pos
-        # Lists and maps that are not complete: their items so far, how many there will be, whether it is a map.
+        # The incomplete lists and maps. Each has its items so far, its final number of items, and whether it is a map.
         stack: list[tuple[list[Any], int, bool]] = []
         items: list[Any] = []
         count = 1
@@ -107,7 +107,7 @@ class Reader:
         return n, is_map
 
     def make_map(self, items: list[Any]) -> dict[Any, Any]:
-        """Return the dict of keys and values in turn."""
+        """Return the dict for a list in which keys and values alternate."""
         keys = items[::2]
         try:
             made = dict(zip(keys, items[1::2], strict=True))
@@ -122,7 +122,7 @@ class Reader:
         return made
 
     def scalar(self, c: int) -> object:
-        """Read what follows the first byte of an item that is not a list, a map or a short text."""
+        """Read the rest of an item whose first byte is c. The item is not a list, a map or a short text."""
         width = _WIDTH[c - 0xC0]
         if c >= 0xD9:
             return self.utf8(self.take(self.number(width)))
@@ -163,7 +163,7 @@ class Reader:
             self.malformed("text that is not UTF-8")
 
     def extension(self, n: int) -> object:
-        """Read the type and the payload of an forms.extension with n bytes."""
+        """Read the type of an extension, and its payload of n bytes."""
         code = self.take(1)[0]
         payload = self.take(n)
         read = _READERS.get(code)
@@ -177,7 +177,7 @@ class Reader:
         return int.from_bytes(payload, "little")
 
     def buffer(self, payload: bytes) -> Buffer:
-        """Return the buffer whose number is the payload, once."""
+        """Return the buffer whose index is in the payload. Each buffer can be taken only once."""
         i = self.index(payload)
         if i >= len(self.buffers):
             self.malformed(f"buffer {i} of {len(self.buffers)}")
@@ -205,7 +205,7 @@ class Reader:
         return self.array(payload, inline=True)
 
     def array(self, payload: bytes, *, inline: bool) -> object:
-        """Read an array: check that its shape fits its data, and let the library that is there hold it."""
+        """Read an array, check that its shape fits its data, and return it as the best available array type."""
         if len(payload) < 2 or payload[0] not in forms.DTYPES or payload[1] > forms.DIMENSIONS_MAX:
             self.malformed("an array with a bad element type or number of dimensions")
         dtype = payload[0]
@@ -228,7 +228,7 @@ class Reader:
             self.malformed("a bool that is neither 0 nor 1")
         try:
             return make_array(dtype, tuple(shape), view)
-        except ValueError:  # no elements, but dimensions beyond what numpy holds
+        except ValueError:  # the array is empty, but its dimensions are too large for numpy
             self.malformed(f"an array of shape {shape}")
 
     def uvarint(self, b: bytes, pos: int) -> tuple[int, int]:
@@ -342,9 +342,9 @@ class Reader:
 
 
 class _Plain(Reader):
-    """Reads the payload of an extension that is MessagePack itself.
+    """Reads an extension's payload that is itself MessagePack.
 
-    It holds nothing but text, bytes, integers and lists.
+    Such a payload contains only text, bytes, integers and lists.
     """
 
     __slots__ = ()
@@ -375,7 +375,7 @@ _READERS: dict[int, Callable[[Reader, bytes], object]] = {
 
 
 def decode(meta: Buffer, buffers: Sequence[Buffer] = (), refs: Sequence[bytes] = ()) -> object:
-    """Read a value. Arrays alias their buffers and are read-only if those are; all else owns its memory."""
+    """Decode a value. Arrays alias their buffers, and are read-only if the buffers are. Other parts are copies."""
     if type(meta) is bytes and meta:  # most values of this format are one short item
         c = meta[0]
         size = len(meta)
@@ -387,7 +387,7 @@ def decode(meta: Buffer, buffers: Sequence[Buffer] = (), refs: Sequence[bytes] =
 
 
 def _hashable(key: object) -> object:
-    """Return the form in which a key of another language can be the key of a dict: lists and arrays are tuples."""
+    """Make a map key from another language hashable, by converting lists, maps and arrays to tuples."""
     if isinstance(key, list):
         return tuple([_hashable(k) for k in key])
     if isinstance(key, dict):
@@ -397,7 +397,7 @@ def _hashable(key: object) -> object:
 
 
 def make_array(dtype: int, shape: tuple[int, ...], data: memoryview) -> object:
-    """Return an array over data: numpy's, else a memoryview, else the raw parts."""
+    """Return an array over data. Prefer a numpy array, then a memoryview, and then a raw `Array`."""
     if not _numpy_dtypes and not _import_numpy():
         name, _, letter, _ = forms.DTYPES[dtype]
         if not letter or 0 in shape or sys.byteorder != "little":
@@ -415,7 +415,7 @@ _numpy_dtypes: dict[int, Any] = {}
 
 
 def _import_numpy() -> bool:
-    """Fill the table of numpy's element types; report whether numpy is there."""
+    """Fill the table of numpy's element types. Return False if numpy is not installed."""
     try:
         import numpy
     except ImportError:
@@ -424,7 +424,7 @@ def _import_numpy() -> bool:
     try:
         bfloat16 = importlib.import_module("ml_dtypes").bfloat16
     except ImportError:
-        pass  # what numpy lacks is read as its raw parts
+        pass  # without ml_dtypes, a bfloat16 array is read as a raw Array
     else:
         found[forms.DTYPE_BY_NAME["bfloat16"]] = numpy.dtype(bfloat16)
     _numpy_dtypes.update(found)

@@ -1,4 +1,4 @@
-"""Writing values."""
+"""Encodes values in the portable form."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from mobula._values.msgpack.forms import HOOKS, Array, Buffer, NotPortableError
 
 
 class _Raw(bytes):
-    """Metadata that is ready: the key of a map, on the writer's list of things to do."""
+    """A map key that is already encoded, as an entry of `Writer.todo`."""
 
     __slots__ = ()
 
 
 _LEAVE = object()
-"""Mark on the writer's list of things to do: a list or map is complete."""
+"""The entry of `Writer.todo` that marks the end of a list or a map."""
 
 
 class Writer:
-    """Encodes one value; then `parts` joined are its metadata."""
+    """Encodes one value. Afterwards, the concatenation of `parts` is the value's metadata."""
 
     __slots__ = ("buffers", "depth", "in_key", "keep", "parts", "refs", "todo", "zones")
 
@@ -35,7 +35,7 @@ class Writer:
         self.buffers: list[Buffer] = []
         self.refs: list[bytes] = []
         self.keep: list[object] = []
-        """The ref objects that were met, which keep what they refer to alive until the value was sent."""
+        """The refs in the value. They keep their objects alive until the value has been sent."""
         self.todo: list[object] = []
         self.depth = 0
         self.in_key = False
@@ -43,7 +43,7 @@ class Writer:
         """The zones of times, each with the index of its timestamp in `parts`."""
 
     def write(self, value: object) -> None:
-        """Encode a value, its parts in the order in which they are mentioned."""
+        """Encode a value. Its parts are written in the order in which they occur."""
         todo = self.todo
         parts = self.parts
         todo.append(value)
@@ -89,7 +89,7 @@ class Writer:
             self.zones.append((len(self.parts) - 1, zone))
 
     def buffer(self, b: Buffer) -> bytes:
-        """Take a buffer out of band and return its number as it stands in a payload."""
+        """Add an out-of-band buffer, and return its index, encoded for a payload."""
         self.buffers.append(b)
         return forms.U32(len(self.buffers) - 1)
 
@@ -104,7 +104,7 @@ class Writer:
         self.entries([(self.key(k), x) for k, x in v.items()])
 
     def entries(self, entries: list[tuple[bytes, object]]) -> None:
-        """Put the entries of a map on the list of things to do, so that they are written in the order of their keys."""
+        """Push the entries of a map onto `todo`, so that they are written in the order of their keys."""
         entries.sort(key=_first, reverse=True)
         before = None
         for k, x in entries:
@@ -176,7 +176,7 @@ class Writer:
         self.put_array(dtype, v.shape, memoryview(v.data).cast("B"))
 
     def put_torch(self, v: Any) -> None:
-        """Write a tensor of torch as an array; one on a device is fetched."""
+        """Write a torch tensor as an array. A tensor on another device is first copied to the CPU."""
         t = v.detach().cpu()
         if str(t.dtype) == "torch.bfloat16":
             data = t.contiguous().view(sys.modules["torch"].int16).numpy()
@@ -206,7 +206,7 @@ class Writer:
         self.parts.append(forms.extension(forms.EXT_PROTO, payload))
 
     def other(self, v: Any, t: type) -> None:
-        """Write a value whose exact class has no writer: by its base class, or by duck typing; or refuse it."""
+        """Write a value whose exact class has no writer, by its base class or by duck typing. Raise if both fail."""
         if isinstance(v, HOOKS.is_ref):
             self.put_ref(v)
         elif isinstance(v, Array):
@@ -223,11 +223,11 @@ class Writer:
             self.last(v, t)
 
     def last(self, v: Any, t: type) -> None:
-        """Write a dataclass as the map of its fields; refuse all else."""
+        """Write a dataclass as a map of its fields. Raise NotPortableError for any other value."""
         fields = getattr(t, "__dataclass_fields__", None)
         if fields is None:
             raise NotPortableError(f"a {t.__module__}.{t.__qualname__} has no portable form{_advice(v)}")
-        # of the fields in other languages, where a generated package knows them
+        # the names of the fields in other languages, if a generated package declares them
         names = getattr(t, "__mobula_names__", {})
         omit_none = getattr(t, "__mobula_omit_none__", ())
         entries = [
@@ -255,7 +255,7 @@ def _advice(v: object) -> str:
 
 
 def plain_dtype(dtype: Any) -> int:
-    """Return the number of numpy's element type if it is the same after a round trip, else 0."""
+    """Return the format's number for a numpy dtype if a round trip preserves the dtype, and otherwise 0."""
     if not _number_by_num:
         if sys.byteorder != "little":
             return 0
@@ -267,18 +267,18 @@ def plain_dtype(dtype: Any) -> int:
 
 
 _number_by_num: dict[int, int] = {}
-"""Our number of each of numpy's own element types, once an array was met."""
+"""The format's number for each of numpy's built-in dtypes. The table is filled when the first array is written."""
 
 
 def flat(v: Any) -> memoryview:
-    """Return the bytes of a numpy array in row-major order, without copying them if they lie so already."""
+    """Return the bytes of a numpy array in row-major order. They are copied only if they are in another order."""
     if not v.size:
         return memoryview(b"")
     return pickle.PickleBuffer(v if v.flags.c_contiguous else v.copy("C")).raw()
 
 
 def _kind(t: type) -> str | None:
-    """Return which writer serves a class of a library that may not be installed."""
+    """Return the name of the Writer method for a class of an optional library, or None."""
     numpy = sys.modules.get("numpy")
     if numpy is not None and issubclass(t, numpy.ndarray):
         return "put_numpy"
@@ -291,7 +291,7 @@ def _kind(t: type) -> str | None:
 
 
 def _scalar(v: Any, t: type) -> bytes | None:
-    """Return the form of a numpy scalar, or None if v is none or has a Python base that serves."""
+    """Return the encoded numpy scalar. Return None for other values, and if a Python base class can encode it."""
     if t.__module__ != "numpy":
         return None
     numpy = sys.modules["numpy"]
@@ -344,8 +344,8 @@ _BASES = (
 def encode(value: object) -> tuple[bytes, list[Buffer], list[bytes]]:
     """Return a value's metadata, buffers and refs.
 
-    The buffers may alias the value's memory, which must not change until they were sent. A value that has no portable
-    form is a `NotPortableError` with the path to the culprit.
+    The buffers may alias the value's memory, which must not change until they have been sent. A value that has no
+    portable form raises `NotPortableError`, with the path to the offending part.
     """
     w = Writer()
     try:

@@ -12,7 +12,7 @@ import struct
 from mobula._values.msgpack.forms import Buffer, FormatError
 
 MAGIC = b"MOBULAZ\x01"
-# where the timestamp ends in the metadata, the offset in seconds, and the length of the name
+# An entry has the position where the timestamp ends in the metadata, the offset in seconds, and the name's length.
 _ENTRY = struct.Struct("<QiB")
 _SECOND = datetime.timedelta(seconds=1)
 
