@@ -31,7 +31,7 @@ type Assigned struct {
 type Grant struct {
 	// Own are the devices that the process holds.
 	Own []uint32
-	// Shared, unless it is empty, are the devices that the process sees, whatever Kind.NoSet says. They include Own.
+	// Shared, if it is not empty, lists the devices that the process sees, regardless of Kind.NoSet. It includes Own.
 	Shared []uint32
 	// OnNode is how many devices the node has.
 	OnNode int
@@ -111,7 +111,7 @@ func (e Environment) restrictTPUs(variables map[string]string, list []string, g 
 	if len(g.Own) == g.OnNode {
 		return
 	}
-	// Without a number, a chip is one device.
+	// If the variable is not a number, each chip is one device.
 	perChip, _ := strconv.ParseUint(e.Get("RAY_TPU_RESOURCE_PER_CHIP"), 10, 16)
 	var chips []uint32
 	for _, i := range g.Own {

@@ -5,8 +5,8 @@ import "slices"
 const (
 	// Unit is one device, in the fixed-point numbers of resources.
 	Unit = 10_000 // limits.md: resourceUnits
-	// MaxDevices is the most devices of one resource that a node numbers. A larger amount is only counted, like a
-	// custom resource.
+	// MaxDevices is the largest number of devices of one resource that a node assigns individually. A larger amount is
+	// only counted, like a custom resource.
 	MaxDevices = 1024 // limits.md: accelerators
 	// retriesMax limits how many choices one call of Pack may undo, because its callers hold locks.
 	retriesMax = 2000
@@ -25,7 +25,7 @@ func Split(amount int64) []int64 {
 	return devices
 }
 
-// Demand is what several tasks or bundles need of one resource.
+// Demand is the amount of one resource that several tasks or bundles need.
 type Demand struct {
 	// Whole is the number of devices that are not shared.
 	Whole int64
@@ -90,7 +90,7 @@ func (d Demand) Take(free []int64) bool {
 
 // Count returns how many times a positive amount fits on the devices, at most limit.
 func Count(free []int64, amount, limit int64) int64 {
-	var idle, onShared int64 // the whole devices, and how many fractions the others take
+	var idle, onShared int64 // the free devices, and the number of fractions that fit on the other devices
 	whole, fraction := amount/Unit, amount%Unit
 	for _, units := range free {
 		if units == Unit {
@@ -143,7 +143,7 @@ func (s *search) place(fractions []int64, sum int64) bool {
 	return false
 }
 
-// fullest returns the first of the fullest devices that have so many free units, or -1.
+// fullest returns the first of the fullest devices that have at least the given number of free units, or -1.
 func (s *search) fullest(units int64) int {
 	best := -1
 	for i, free := range s.free {

@@ -38,7 +38,7 @@ func ReadStatus(
 	return decode(key.GetValue(), time.Now()), key.GetVersion(), nil
 }
 
-// decode returns a stored report as it stands at a time, or nil.
+// decode returns a stored report with its state at the time now. It returns nil if the report is unreadable or too old.
 func decode(value []byte, now time.Time) *mobulav1.AutoscalerStatus {
 	s := new(mobulav1.AutoscalerStatus)
 	if proto.Unmarshal(value, s) != nil {

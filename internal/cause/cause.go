@@ -7,8 +7,8 @@ import (
 	"fmt"
 )
 
-// Of returns why ctx has ended, or nil. Where the program has given a cause of its own, errors.Is finds that and what
-// context.Cause hides: whether it was a deadline or a cancellation.
+// Of returns the reason why ctx is done, or nil. If the program has set its own cause, errors.Is matches both that
+// cause and ctx.Err(). Unlike context.Cause, the result therefore shows whether ctx timed out or was cancelled.
 func Of(ctx context.Context) error {
 	why := context.Cause(ctx)
 	if why == nil || errors.Is(why, ctx.Err()) {

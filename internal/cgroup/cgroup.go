@@ -9,8 +9,8 @@
 //
 // Without isolation, nothing is created until a worker has a memory limit, and only such workers get a group.
 //
-// The kernel's limit is the second line of defence. The node polls the memory of each limited worker in all three ways,
-// so a group that cannot be created causes a warning, and no failure.
+// The kernel's limit is only an additional safeguard, because the node always polls the memory of each limited worker.
+// If a group cannot be created, the node therefore logs a warning and continues.
 //
 // The node holds a file lock on its directory. Close removes the directory, and the node's guard does so after a crash.
 // If both are killed, the next node in the same group removes the directories that nobody has locked.
@@ -45,9 +45,9 @@ type Config struct {
 	Isolate bool
 	// Path is the directory of a group of version 2 that replaces the node's own group. It may be empty.
 	Path string
-	// CPUs is what the machine or the container has, and ReservedCPUs is the node's part of it.
+	// CPUs is the number of CPUs of the machine or the container. ReservedCPUs is the part reserved for the node.
 	CPUs, ReservedCPUs float64
-	// MemoryBytes is what the machine or the container has, and ReservedBytes is the node's part of it.
+	// MemoryBytes is the memory of the machine or the container. ReservedBytes is the part reserved for the node.
 	MemoryBytes, ReservedBytes uint64
 }
 

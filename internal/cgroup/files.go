@@ -72,7 +72,7 @@ func moveAll(from, to string) error {
 			return nil
 		}
 		for _, pid := range pids {
-			if pid == 0 { // The kernel would take that for this process.
+			if pid == 0 { // The kernel would interpret 0 as the calling process.
 				return fmt.Errorf("%s has a process of another PID namespace", from)
 			}
 			if err := move(pid, to); err != nil && !errors.Is(err, unix.ESRCH) {
@@ -86,7 +86,7 @@ func moveAll(from, to string) error {
 	return fmt.Errorf("new processes keep appearing in %s", from)
 }
 
-// mayWrite says why this process cannot create groups in a group, or move processes within it.
+// mayWrite returns an error if this process cannot create groups in a group, or move processes within it.
 func mayWrite(dir string) error {
 	for _, path := range []string{dir, filepath.Join(dir, procsFile)} {
 		if err := unix.Access(path, unix.W_OK); err != nil {
@@ -110,7 +110,7 @@ func subgroups(dir string) (dirs []string) {
 // removeEmpty removes a group and the groups below it, unless they have processes.
 func removeEmpty(dir string) error {
 	for _, sub := range subgroups(dir) {
-		_ = removeEmpty(sub) // If it stays, the next step fails too.
+		_ = removeEmpty(sub) // If the subgroup remains, the Rmdir below fails too.
 	}
 	if err := unix.Rmdir(dir); err != nil && !errors.Is(err, unix.ENOENT) {
 		if _, missing := os.Stat(dir); missing == nil { // A read-only mount refuses even a name that does not exist.
@@ -155,7 +155,8 @@ func lock(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// createLocked creates a node's directory and locks it. Until it is locked, another node may take it for abandoned.
+// createLocked creates a node's directory and locks it. Until then, another node may remove the directory as abandoned,
+// so createLocked retries.
 func createLocked(dir string) (f *os.File, err error) {
 	for range attemptsMax {
 		if err = os.Mkdir(dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// niceStep is by how much a worker without a group lowers its priority. At 10, a thread of the node gets nine times as
-// much CPU time as a thread of a worker.
+// niceStep is the amount by which the nice value of a worker without a group is raised. At 10, a thread of the node
+// gets nine times as much CPU time as a thread of a worker.
 const niceStep, niceMax = 10, 19
 
 // group implements Group.
@@ -75,9 +75,10 @@ func (g *group) AllowShared(segment, writable uint64) {
 	g.tree.warn(g.setLimit(writable))
 }
 
-// setLimit adds the shared memory that is charged already, because a segment that the store has freed stays charged
-// until its last reader has unmapped it. The worker's other shared memory must count, so the sum is at most what the
-// store has ever granted.
+// setLimit sets the group's limit to the worker's own limit plus an allowance for shared memory. The allowance includes
+// the shared memory that is already charged, because a segment that the store has freed stays charged until its last
+// reader unmaps it. The worker's other shared memory must still count against its limit, so the allowance never exceeds
+// the total that the store has granted.
 func (g *group) setLimit(shared uint64) error {
 	if g.dirs == nil || g.limit == 0 {
 		return nil
@@ -108,8 +109,8 @@ func (g *group) Remove() Kill {
 	return killed
 }
 
-// lowerPriority puts all threads of a process group behind this process. Their new threads and subprocesses inherit
-// that priority.
+// lowerPriority gives all threads of a process group a lower priority than this process has. Their new threads and
+// subprocesses inherit that priority.
 func lowerPriority(leader int) {
 	// This needs no privilege, so it fails only if the process has exited or has an even lower priority.
 	_ = unix.Setpriority(unix.PRIO_PGRP, leader, min(ownNice()+niceStep, niceMax))
@@ -121,7 +122,7 @@ func ownNice() int {
 	switch {
 	case err != nil:
 		return 0
-	case runtime.GOOS == "linux": // Its system call avoids negative results.
+	case runtime.GOOS == "linux": // Linux's system call returns 20 - nice, to avoid negative results.
 		return 20 - n
 	default:
 		return n

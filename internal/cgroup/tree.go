@@ -12,13 +12,14 @@ import (
 	"sync/atomic"
 )
 
-// version is what differs between the two versions of control groups. A dir is the directory of a worker's group.
+// version has the operations that differ between the two versions of control groups. A dir is the directory of a
+// worker's group.
 type version interface {
-	// check says why the node cannot create its groups. It changes nothing.
+	// check returns an error if the node cannot create its groups. It changes nothing.
 	check(Config) error
 	// arrange fills the node's directories, which exist and are empty.
 	arrange(Config) error
-	// leave moves the processes that arrange has moved back to their groups.
+	// leave undoes arrange's moves: it returns the processes to their original groups.
 	leave() error
 	setLimit(dir string, bytes uint64) error
 	setCPUs(dir string, cpus float64) error
@@ -57,7 +58,7 @@ func (t *tree) Layout() string {
 	if t.layout == (layout{}) {
 		return ""
 	}
-	text, _ := json.Marshal(t.layout) // Strings are always encoded.
+	text, _ := json.Marshal(t.layout) // Encoding strings never fails.
 	return string(text)
 }
 
@@ -73,7 +74,7 @@ func (t *tree) Close() error {
 	return nil
 }
 
-// prepare creates the node's directories when it is first called. It returns why the node has none.
+// prepare creates the node's directories on its first call. It returns an error if the node has no groups.
 func (t *tree) prepare() error {
 	t.once.Do(func() {
 		if t.err == nil {

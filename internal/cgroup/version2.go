@@ -19,7 +19,7 @@ const (
 	subtreeFile = "cgroup.subtree_control"
 	// threadWeight is the weight of an ordinary thread or group, and weightMax is the largest weight.
 	threadWeight, weightMax = 100, 10_000
-	// cpuWeight is the weight of one CPU among the node's groups. It tells 0.025 to 250 CPUs apart.
+	// cpuWeight is the weight of one CPU among the node's groups. It lets the weights express 0.025 to 250 CPUs.
 	cpuWeight = 40
 )
 
@@ -51,7 +51,7 @@ func (v version2) check(cfg Config) error {
 			return fmt.Errorf("%s is not a group of version 2 with the controller %s", base, name)
 		}
 	}
-	// The option of one task is no reason to move the user's shell.
+	// A memory limit on a single task does not justify moving other processes, such as the user's shell.
 	if !cfg.Isolate && !v.isRoot() && slices.ContainsFunc(members(base), isForeign) {
 		return fmt.Errorf("%s also has other processes than the node's, which only resource isolation moves", base)
 	}
@@ -117,7 +117,7 @@ func (v version2) leave() error {
 	if err := moveBack(); !errors.Is(err, unix.EBUSY) {
 		return err
 	}
-	// The base had processes, so it had no controllers for its groups before arrange.
+	// The base group had processes before arrange, so none of its controllers were enabled for subgroups then.
 	for _, dir := range []string{v.Memory, v.base()} {
 		if err := write(dir, subtreeFile, v.controllers("-")); err != nil {
 			return err

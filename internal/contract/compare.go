@@ -44,7 +44,7 @@ func Differences(caller, function *Func) []string {
 	if caller.Stream != function.Stream {
 		c.add("only one side has a stream")
 	}
-	// It may be nil, as before.
+	// A caller that expects no result is compatible with a result of type any, which may still be nil.
 	untold := len(caller.Results) == 0 && len(function.Results) == 1 && function.Results[0].Kind == Any
 	if len(caller.Results) != len(function.Results) && !untold {
 		c.add("the number of results differs")
@@ -150,7 +150,8 @@ func (c *comparison) union(from, to *Type, at string, swapped bool) {
 	}
 	for _, f := range alternatives(from) {
 		ok := slices.ContainsFunc(alternatives(to), func(t *Type) bool {
-			probe := comparison{seen: maps.Clone(c.seen), lost: c.lost, noZeros: c.noZeros} // a type may lie in itself
+			// A type may contain itself.
+			probe := comparison{seen: maps.Clone(c.seen), lost: c.lost, noZeros: c.noZeros}
 			probe.fits(f, t, at, swapped)
 			if len(probe.out) == 0 {
 				c.seen = probe.seen

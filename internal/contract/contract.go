@@ -1,17 +1,17 @@
-// Package contract compares the signature that callers expect with the function's signature. Both sides may have
-// changed since they were generated or built. It says whether calls still work, and what differs: a new function breaks
-// nobody, nor does a new field or parameter that may be left out.
+// Package contract compares the signature that callers expect with the function's actual signature. Both sides may have
+// changed since they were generated or built. The package reports whether calls still work, and lists the differences.
+// Adding a function is compatible, and so is adding an optional field or parameter.
 //
-// A contract is text, a line for each function and each declared type:
+// A contract is text, with a line for each function and each declared type:
 //
 //	Ship(order Order, note text?) Order
 //	Order{Cents int, Items [Item], Parent Order?, Placed time}
 //	Item{Name text}
 //
-// so that it can stand in generated code and travel with a call. Types are nil, bool, int, float, complex, text, bytes,
-// time, duration, error, message and any; [T] is a list or an array, {K: V} a map, (A, B) a tuple, <A|B> a union, *T a
-// ref, @ an actor, and T? may be nil or missing. The parameter ...xs stands for any number of arguments, and limit= is
-// given by its name only. The result ...T is a stream.
+// As text, it can be embedded in generated code and sent with a call. The simple types are nil, bool, int, float,
+// complex, text, bytes, time, duration, error, message and any. [T] is a list or an array, {K: V} is a map, (A, B) is a
+// tuple, and <A|B> is a union. *T is a ref, @ is an actor, and T? may be nil or missing. The parameter ...xs stands for
+// any number of arguments, and limit= can be passed only by name. The result ...T is a stream.
 //
 // A discriminated union is written like a structure, with a field for each case: Shape{kind=circle Circle, kind=square
 // Square}.
@@ -43,11 +43,11 @@ const (
 	Error          //
 	Message        //
 	Actor          //
-	List           // Elems has one
+	List           // Elems has the element type
 	Tuple          // Elems
 	Map            // Elems has the key and the value
 	Union          // Elems
-	Ref            // Elems has one
+	Ref            // Elems has the type of the value
 	Structure      // Fields
 )
 
@@ -94,8 +94,8 @@ type Func struct {
 	// Stream is true if it yields values of its result's type.
 	Stream bool
 
-	noZeros  bool // what is missing in an argument is an error there, not a zero
-	keywords bool // arguments that may be left out come by their names
+	noZeros  bool // a missing part of an argument is an error, and does not become a zero value
+	keywords bool // optional arguments are passed by name
 }
 
 // String returns the parameters and results in the syntax of a contract, followed by a line for each declared type that
@@ -136,7 +136,7 @@ func OrNil(t *Type) *Type {
 	if t.Optional {
 		return t
 	}
-	return &Type{Kind: Union, Elems: []*Type{t}, Optional: true} // the type itself may not be whole yet
+	return &Type{Kind: Union, Elems: []*Type{t}, Optional: true} // t is not copied, because it may still be incomplete.
 }
 
 // bare returns the non-optional form of a type, and reports whether the type was optional.

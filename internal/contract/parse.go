@@ -44,7 +44,7 @@ func clip(line string) string { return line[:min(len(line), 100)] }
 // parser reads one line.
 type parser struct {
 	set   *Set
-	text  string // what is left
+	text  string // the remaining input
 	depth int
 }
 
@@ -80,7 +80,7 @@ func (p *parser) line() error {
 		t.Kind, t.Fields = Structure, fields
 		return cmp.Or(err, checkUnique(fields, ""))
 	}
-	name := p.name("(") // with type arguments in brackets, maybe
+	name := p.name("(") // The name may include type arguments in brackets.
 	p.take("(")
 	params, err := p.fields(")")
 	f := &Func{Params: params}

@@ -8,8 +8,8 @@ import (
 	schemav1 "github.com/mobula-dev/mobula/gen/mobula/schema/v1"
 )
 
-// Of returns the contract of a schema, its lines sorted. Functions have their names within the module, and constructors
-// and methods too. Structures without a name count as any value.
+// Of returns the contract of a schema, with its lines sorted. Functions, constructors and methods are named without
+// their module. An unnamed structure is written as any.
 func Of(s *schemav1.Schema) string {
 	w := writer{schema: s, types: map[string]*schemav1.Definition{}, under: map[string]bool{}}
 	for _, d := range s.GetDefinitions() {
@@ -27,7 +27,7 @@ func Of(s *schemav1.Schema) string {
 	return strings.Join(w.lines, "\n")
 }
 
-// Local returns an identity without the module before it, as the source has it: "Square", "Account.Deposit",
+// Local returns an identity without its module prefix, as it appears in the source: "Square", "Account.Deposit" or
 // "Scale[float64]".
 func Local(s *schemav1.Schema, id string) string { return strings.TrimPrefix(id, s.GetModule()+".") }
 
@@ -41,7 +41,8 @@ func Served(s *schemav1.Schema) (*Set, error) {
 		f.noZeros, f.keywords = s.GetLanguage() != schemav1.Language_LANGUAGE_GO,
 			s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON
 	}
-	if s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON { // where what may be None cannot be left out for that
+	// In Python, a value that may be None is not optional for that reason alone.
+	if s.GetLanguage() == schemav1.Language_LANGUAGE_PYTHON {
 		for _, f := range callables(s) {
 			if served := set.Funcs[Local(s, f.GetId())]; served != nil {
 				setOptional(served.Params, f.GetParameters())
@@ -124,7 +125,7 @@ func (w *writer) fields(d *schemav1.Definition) string {
 		if d.GetForm() == schemav1.Definition_FORM_UNION {
 			name = CaseName(d.GetDiscriminator(), name)
 		} else if strings.ContainsAny(name, " ,(){}=\n") {
-			continue // which no contract can name
+			continue // A contract cannot express this name.
 		}
 		t := w.typ(f.GetType())
 		if f.GetOptional() {

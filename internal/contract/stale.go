@@ -21,7 +21,7 @@ const staleMax = 10
 func Stale(believed, file string, served func(name string) *Func) *mobulav1.ErrorValue {
 	set, err := Parse(believed)
 	if err != nil {
-		return nil // a later version writes more than this one can read: the call itself will tell
+		return nil // The contract may use the syntax of a later version. The call itself will reveal a mismatch.
 	}
 	var broken []string
 	for _, name := range slices.Sorted(maps.Keys(set.Funcs)) {

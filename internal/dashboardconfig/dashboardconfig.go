@@ -52,8 +52,8 @@ type Node struct {
 	Control mobulav1.ControlPlaneServiceClient
 	// CreateLog creates a log in the node's log directory, where ReadLog finds it.
 	CreateLog func(name string) io.WriteCloser
-	// StartTool starts a child process. The caller must call wait once, in place of cmd.Wait. The node takes any other
-	// child for the orphan of a worker, and kills it.
+	// StartTool starts a child process. The caller must call wait once, in place of cmd.Wait. The node treats any other
+	// child process as the orphan of a worker, and kills it.
 	StartTool func(cmd *exec.Cmd) (wait func() error, err error)
 }
 

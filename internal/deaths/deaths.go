@@ -12,8 +12,8 @@ import (
 // Digest stands for a set of deaths. The digest of a table of nodes is the exclusive or of the digests of its records.
 type Digest uint64
 
-// Through returns the latest epoch of a node that is dead according to its record, or 0. A live epoch shows that all
-// earlier ones are dead.
+// Through returns the latest epoch of a node that is dead according to its record, or 0. If an epoch is alive, all
+// earlier epochs are dead.
 func Through(r *mobulav1.NodeRecord) uint64 {
 	if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
 		return r.GetRef().GetEpoch()

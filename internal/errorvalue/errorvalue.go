@@ -1,4 +1,4 @@
-// Package errorvalue reads and writes values that are errors, as every party to a session exchanges them: a Value whose
+// Package errorvalue encodes and decodes errors in the form that all parties to a session exchange: a Value whose
 // format is ERROR and whose metadata is an ErrorValue.
 package errorvalue
 
@@ -8,7 +8,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// Encode makes an encoded Value of an error.
+// Encode returns an error as an encoded Value.
 func Encode(e *mobulav1.ErrorValue) []byte {
 	meta, err := e.MarshalVT()
 	if err != nil {
@@ -31,8 +31,8 @@ func WithRefs(encoded, refs []byte) []byte {
 	return slices.Concat(encoded, field) // Protobuf merges concatenated messages.
 }
 
-// Decode reads the error of an encoded Value. One that cannot be read is itself an error, of kind INTERNAL, that says
-// so.
+// Decode returns the error in an encoded Value. If the Value cannot be read, it returns an error of kind INTERNAL that
+// says why.
 func Decode(encoded []byte) *mobulav1.ErrorValue {
 	var v mobulav1.Value
 	if err := v.UnmarshalVT(encoded); err != nil {

@@ -9,8 +9,8 @@ import (
 // renamedPrefix is put before the name of a label that is taken. Prometheus renames a scraped label in the same way.
 const renamedPrefix = "exported_"
 
-// SeriesKey returns a text that is equal for two lists of labels if Prometheus takes them for the same series. The
-// order of the labels does not matter, and a label with an empty value is the same as no label.
+// SeriesKey returns a key that is equal for two lists of labels if Prometheus treats them as the same series. The order
+// of the labels does not matter, and a label with an empty value is the same as no label.
 func SeriesKey(labels []Label) string {
 	pairs := make([]string, 0, len(labels))
 	for _, l := range labels {

@@ -18,8 +18,8 @@ const (
 	percentMin = 25
 	// heapMin is the heap below which Go does not collect by default. Go scales it with GOGC.
 	heapMin = 4 << 20
-	// A process is busy after busyStreak collections in a row, each within busyInterval of the previous one. Its start
-	// takes fewer.
+	// A process is busy after busyStreak collections in a row, each within busyInterval of the previous one. The start
+	// of a process causes fewer collections than that.
 	busyStreak, busyInterval = 5, time.Second
 )
 
@@ -53,7 +53,7 @@ func Start(ctx context.Context, g Garbage) {
 type pacer struct {
 	garbage Garbage
 	percent int       // the value that the pacer has set
-	last    time.Time // of the previous collection
+	last    time.Time // the time of the previous collection
 	streak  int
 }
 

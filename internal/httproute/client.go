@@ -62,7 +62,7 @@ func (a Access) NewRequest(ctx context.Context, method, path string, body any) (
 type StatusError struct {
 	// Status is the HTTP status.
 	Status int
-	// Message is what the server has said.
+	// Message is the server's explanation.
 	Message string
 }
 
@@ -74,7 +74,7 @@ func Check(response *http.Response) error {
 	if response.StatusCode == http.StatusOK {
 		return nil
 	}
-	// The status is the error, however much of the body arrives.
+	// A read error is ignored, because the status is the error to report.
 	body, _ := io.ReadAll(io.LimitReader(response.Body, errorBytesMax))
 	var inJSON struct{ Msg, Message string }
 	message := strings.TrimSpace(string(body))

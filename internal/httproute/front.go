@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// Front is what stands in front of a dashboard's pages.
+// Front configures the handler that receives all requests before a dashboard's pages do.
 type Front struct {
 	// TLS makes the port serve HTTPS, unless it is nil.
 	TLS *tls.Config
@@ -17,7 +17,7 @@ type Front struct {
 	Wrap func(Pages) (http.Handler, error)
 }
 
-// Pages is a dashboard as its Front sees it.
+// Pages is the interface of a dashboard that its Front uses.
 type Pages interface {
 	// ServeHTTP serves the pages and their own routes, with the dashboard's checks of Host, Origin and the login.
 	http.Handler

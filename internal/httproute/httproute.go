@@ -1,5 +1,5 @@
 // Package httproute has the types with which services share a node's HTTP port. Services do not import each other, so
-// they meet here.
+// their common types are here.
 //
 // services/dashboard listens on the port. services/httpapi stands in front of the dashboard's pages: it checks tokens
 // and roles, and passes requests on to the routes of other services. cmd/mobula connects the three.
@@ -82,7 +82,7 @@ type Service interface {
 // Open starts a service. The node is not ready until Open returns, so Open must not wait for the cluster.
 type Open func(Host) (Service, error)
 
-// Host is what a service gets from its node.
+// Host is the set of facilities that a node gives to a service.
 type Host struct {
 	dashboardconfig.Node
 	// URL is the port's address on this machine, without a final slash.

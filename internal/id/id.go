@@ -1,5 +1,5 @@
-// Package id defines the fixed-size binary ids that name tasks, actors, objects and the rest, on the wire and in
-// memory.
+// Package id defines the fixed-size binary ids of tasks, actors, objects, nodes, jobs and workers. The ids have the
+// same form on the wire and in memory.
 package id
 
 import (
@@ -15,13 +15,13 @@ const (
 	ObjectSize = TaskSize + 4
 )
 
-// Task names a task for ever. An actor is named by the task that created it.
+// Task identifies a task permanently. An actor has the id of the task that created it.
 type Task [TaskSize]byte
 
 // Actor names an actor: the id of the task that created it.
 type Actor = Task
 
-// Object names a value: result number index of a task, or a put.
+// Object identifies a value, which is either a numbered result of a task or a put.
 type Object [ObjectSize]byte
 
 // Node identifies a node, across all its epochs.
@@ -41,7 +41,7 @@ func (t Task) Object(index uint32) Object {
 	return o
 }
 
-// Task returns the task that makes the object.
+// Task returns the task that creates the object.
 func (o Object) Task() Task { return Task(o[:TaskSize]) }
 
 // Index returns the position of the object among its task's results.
@@ -84,7 +84,7 @@ func Parse[A array](s string) (A, error) {
 	return FromBytes[A](b)
 }
 
-// Objects yields each id of a list of ids that lie one after the other, as frames carry them.
+// Objects returns an iterator over concatenated object ids, which is the form in which frames carry them.
 func Objects(packed []byte) (func(yield func(Object) bool), error) {
 	if len(packed)%ObjectSize != 0 {
 		return nil, fmt.Errorf("list of object ids has %d bytes, want a multiple of %d", len(packed), ObjectSize)

@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// failureLifetime is how long a failed search answers further requests, so that workers that start together search only
+// failureLifetime is how long the error of a failed search is reused, so that workers that start together search only
 // once.
 const failureLifetime = time.Second
 
-// Choice chooses the interpreter of one job: the driver's if this machine has it, and otherwise one of its own. Its
-// methods may be called from any goroutine.
+// Choice chooses the interpreter of one job. It prefers the driver's interpreter if this machine has it, and otherwise
+// takes one of this machine's own. Its methods may be called from any goroutine.
 type Choice struct {
 	// Driver is the path of the driver's interpreter, and Version is its version. If Version is empty, only Driver is
 	// safe to use.
@@ -47,8 +47,8 @@ func (c *Choice) Last() string {
 	return c.Driver
 }
 
-// Choose returns the path of the interpreter. env returns the environment of the workers. A result holds for as long as
-// its file exists.
+// Choose returns the path of the interpreter. env returns the environment of the workers. The result is reused for as
+// long as its file exists.
 func (c *Choice) Choose(ctx context.Context, start Starter, env func() []string) (string, error) {
 	c.searching.Lock()
 	defer c.searching.Unlock()

@@ -1,6 +1,6 @@
 // Package interpreter finds the Python with which this machine runs the workers of a job.
 //
-// Functions travel as bytecode, so a worker needs the minor version of its driver.
+// Functions are sent as bytecode, so a worker needs the same minor version as its driver.
 package interpreter
 
 import (
@@ -36,7 +36,7 @@ func Minor(version string) string {
 // names the only one.
 func Own(minor string) []string {
 	names := []string{"python3", "python", "python" + minor}
-	binary, _ := os.Executable()                                   // Without it, only PATH is searched.
+	binary, _ := os.Executable()                                   // If the path is unknown, only PATH is searched.
 	if at := strings.LastIndex(binary, "/lib/python3."); at >= 0 { // The program is part of an installed wheel.
 		names = append(names, binary[:at]+"/bin/python3")
 	}

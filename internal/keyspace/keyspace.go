@@ -39,7 +39,7 @@ const (
 	Autoscaler = "mobula.dev/autoscaler"
 )
 
-// NextSpec follows the id of an actor in the key of DurableActors that has the spec which is replacing its own.
+// NextSpec is the suffix, after an actor's id, of the key in DurableActors that has the actor's replacement spec.
 const NextSpec = ".next"
 
 // Supervisors begins the namespace of the job that supervises a submission. The submission's id follows it.

@@ -35,14 +35,14 @@ type Store struct {
 	clientID  []byte
 
 	mu       sync.Mutex // guards the fields below
-	sequence uint64     // of the last command
+	sequence uint64     // the sequence number of the last command
 	open     []uint64   // the first sequence number of each batch that may still be repeated, ascending
 }
 
 // New returns the store of a namespace. Writes need a client in the role of a node.
 func New(control mobulav1.ControlPlaneServiceClient, namespace string) *Store {
 	s := &Store{control: control, namespace: namespace, clientID: make([]byte, 16)}
-	_, _ = rand.Read(s.clientID) // never fails: crypto/rand ends the process instead
+	_, _ = rand.Read(s.clientID) // Read never fails: crypto/rand terminates the process instead.
 	return s
 }
 
@@ -71,7 +71,8 @@ func (s *Store) list(ctx context.Context, q *mobulav1.ListRecordsRequest) (keys 
 	return keys, err
 }
 
-// Put writes a key if it has a version, and reports whether it had.
+// Put writes a key if its current version matches version, which may be Absent or Any. It reports whether it has
+// written the key.
 func (s *Store) Put(ctx context.Context, name string, value []byte, version uint64) (bool, error) {
 	put := &mobulav1.PutKey{Namespace: s.namespace, Key: name, Value: value}
 	if version == Absent {

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Check says what is wrong with the first malformed condition, by name. Meets would take such a condition for a value
-// that no node has.
+// Check returns an error for the first malformed condition, in the order of the labels. Meets would treat such a
+// condition as a value that no node has.
 func Check(conditions map[string]string) error {
 	for _, label := range slices.Sorted(maps.Keys(conditions)) {
 		if !isWord(label) {

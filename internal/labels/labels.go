@@ -1,8 +1,8 @@
-// Package labels decides whether the labels of a node meet what work asks for. A node asks it about itself, and the
-// control plane about all nodes.
+// Package labels decides whether the labels of a node meet the conditions of a task or an actor. A node uses it to
+// check itself, and the control plane uses it to check all nodes.
 //
 // A condition is a label and an expression: "value", "!value", "in(a,b)", "!in(a,b)", "exists()" or "!exists()". A
-// selector is conditions in one text: "label=expression,label=expression".
+// selector is a list of conditions in one string: "label=expression,label=expression".
 package labels
 
 import (
@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// Unmet returns the first condition, by name, that a node's labels do not meet, or nothing.
+// Unmet returns the first condition, in the order of the labels, that a node's labels do not meet. It returns empty
+// strings if they meet all conditions.
 func Unmet(has, conditions map[string]string) (label, expression string) {
 	for _, label := range slices.Sorted(maps.Keys(conditions)) {
 		if !Meets(has, label, conditions[label]) {
@@ -65,7 +66,7 @@ func Format(conditions map[string]string) string {
 	return strings.Join(words, ",")
 }
 
-// MeetsAny reports whether a node's labels meet all conditions of one of some selectors.
+// MeetsAny reports whether a node's labels meet all conditions of at least one of the selectors.
 func MeetsAny(has map[string]string, selectors []string) bool {
 	return slices.ContainsFunc(selectors, func(selector string) bool {
 		for selector != "" {
@@ -79,7 +80,7 @@ func MeetsAny(has map[string]string, selectors []string) bool {
 	})
 }
 
-// next cuts the first condition off a selector. Commas in parentheses belong to it.
+// next splits a selector after its first condition. A comma inside parentheses does not end the condition.
 func next(selector string) (condition, rest string) {
 	inside := false
 	for i, r := range selector {

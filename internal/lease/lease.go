@@ -1,5 +1,5 @@
-// Package lease has what nodes and servers must agree on about a lease, which is the time for which a node keeps
-// running its work while no server answers its heartbeats. ADR 34 has the protocol.
+// Package lease has the settings of a lease on which nodes and servers must agree. A lease is the time for which a node
+// keeps running its work while no server answers its heartbeats. ADR 34 has the protocol.
 package lease
 
 import (

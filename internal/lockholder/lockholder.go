@@ -17,7 +17,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/platform"
 )
 
-// ErrElsewhere says that no process with the pid has the file here. That is also so for a moment while the holder
+// ErrElsewhere says that no local process with the pid has the file open. That also happens briefly while the holder
 // exits.
 var ErrElsewhere = errors.New("its process is on another machine or in another container")
 
@@ -49,10 +49,10 @@ func has(pid int, path string) bool {
 		return false
 	}
 	dir := "/proc/" + strconv.Itoa(pid) + "/fd"
-	descriptors, _ := os.ReadDir(dir) // The list of locks is the alternative.
+	descriptors, _ := os.ReadDir(dir) // If this fails, isListed below still checks /proc/locks.
 	for _, d := range descriptors {
 		link := filepath.Join(dir, d.Name())
-		// Another file may be on a disk that hangs.
+		// Compare the names first, because a Stat of another file may hang on an unresponsive disk.
 		if target, err := os.Readlink(link); err != nil || filepath.Base(target) != file.Name() {
 			continue
 		}
@@ -63,9 +63,9 @@ func has(pid int, path string) bool {
 	return isListed(pid, file)
 }
 
-// isListed looks for an exclusive lock in /proc/locks. Everyone may read that, but not the descriptors of a process
-// with another group or with capabilities. The device is not compared, because stat reports another one on btrfs and
-// overlayfs.
+// isListed looks for the process's exclusive lock in /proc/locks. Everyone may read that file, whereas the descriptors
+// of a process with another group or with capabilities are hidden. The device is not compared, because stat reports a
+// different device on btrfs and overlayfs.
 func isListed(pid int, file os.FileInfo) bool {
 	locks, err := os.ReadFile("/proc/locks")
 	st, ok := file.Sys().(*syscall.Stat_t)

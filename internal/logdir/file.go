@@ -10,16 +10,16 @@ import (
 	"strings"
 )
 
-// File is a log that is being written. Its file is made by the first write, so that who writes nothing leaves none. It
-// belongs to one goroutine.
+// File is a log that is being written. The first write creates its file, so a log without output leaves no file. It is
+// not safe for concurrent use.
 type File struct {
 	dir   *Dir
 	name  string
 	file  *os.File // nil before the first write
 	entry *entry
 	size  int64
-	base  int64  // where its first byte is in the whole log
-	mark  []byte // the line that says who writes, repeated at the head of the next file
+	base  int64  // the offset of the file's first byte in the whole log
+	mark  []byte // the current task mark, which is repeated at the start of the next file
 	job   string // empty unless writes are timed
 	named bool   // the file has its job's mark
 	timed []byte // the buffer of a timed write
@@ -31,8 +31,8 @@ func (d *Dir) Create(name string) *File { return &File{dir: d, name: name} }
 // CreateTimed is Create for the output of a job. Its lines get times, so Search finds them.
 func (d *Dir) CreateTimed(name, job string) *File { return &File{dir: d, name: name, job: job} }
 
-// SetMark says who writes from the next write on: a line of TaskMark, which the caller has written or is about to
-// write. It is kept.
+// SetMark sets the task mark that applies from the next write on. mark is a line from TaskMark, which the caller has
+// written or is about to write. The File keeps the slice.
 func (f *File) SetMark(mark []byte) { f.mark = mark }
 
 // Write appends whole lines. An error leaves the log usable: the disk may have room again later.
@@ -74,8 +74,8 @@ func (f *File) append(lines []byte) (int, error) {
 	return n, nil
 }
 
-// open opens the file, for the first time or after it has become the old one, and says in a new one where it stands in
-// the whole log.
+// open opens the file before the first write, and after a rotation. If a new file continues the log, open writes a
+// first line with the file's offset in the whole log.
 func (f *File) open() error {
 	file, err := os.OpenFile(f.dir.file(f.name), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
@@ -85,7 +85,7 @@ func (f *File) open() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("open log: %w", err), file.Close())
 	}
-	next := f.base + f.size // 0 unless this follows another
+	next := f.base + f.size // This is 0 unless the file follows another file.
 	f.file, f.size, f.base = file, s.size, s.base
 	f.entry = f.dir.add(f.name, s.size)
 	if s.size == 0 && next == 0 {
@@ -96,7 +96,7 @@ func (f *File) open() error {
 	}
 	head := appendMark(nil, "from "+strconv.FormatInt(next, 10))
 	f.base = next - int64(len(head))
-	// A file without its first line would be taken for the log's beginning.
+	// Without its first line, the file would be mistaken for the beginning of the log, so a failure removes it.
 	if _, err := f.append(append(head, f.mark...)); err != nil {
 		err = errors.Join(err, f.file.Close(), os.Remove(f.dir.file(f.name)))
 		f.file, f.base, f.size = nil, next, 0
@@ -115,7 +115,7 @@ func (f *File) endOfOldFile() int64 {
 	return old.end()
 }
 
-// rotate makes the file the old one.
+// rotate closes the file and renames it, so that it becomes the log's old file.
 func (f *File) rotate() error {
 	err := f.file.Close()
 	f.file = nil
@@ -130,7 +130,7 @@ func (f *File) rotate() error {
 	return nil
 }
 
-// Close ends the log.
+// Close closes the log, and marks it as no longer live.
 func (f *File) Close() error {
 	if f.entry == nil {
 		return nil
@@ -147,18 +147,18 @@ func (f *File) Close() error {
 	return nil
 }
 
-// segment is a file that is read, and the part of the log that it has.
+// segment is a file that is open for reading, with its position in the log.
 type segment struct {
 	file *os.File
-	base int64 // where its first byte is in the whole log
-	head int64 // bytes at its beginning that are not of the log
+	base int64 // the offset of the file's first byte in the whole log
+	head int64 // the length of the file's "from" mark, which is not part of the log
 	size int64
 }
 
-// headMax is the longest first line of a file that says where it stands.
+// headMax is the maximum length of the "from" mark, which gives a file's offset in its first line.
 const headMax = 64
 
-// newSegment reads where a file stands in its log.
+// newSegment reads the position of a file in its log.
 func newSegment(file *os.File) (*segment, error) {
 	info, err := file.Stat()
 	if err != nil {
@@ -180,8 +180,8 @@ func newSegment(file *os.File) (*segment, error) {
 	return s, nil
 }
 
-// start is where the log's first byte in the file is.
+// start returns the offset in the whole log at which the file's content begins.
 func (s *segment) start() int64 { return s.base + s.head }
 
-// end is where the log continues after the file.
+// end returns the offset in the whole log at which the file ends.
 func (s *segment) end() int64 { return s.base + s.size }

@@ -17,10 +17,10 @@ import (
 // each file.
 const blockBytes = 128 << 10
 
-// position is a place in a log, with what the marks before it have said.
+// position is an offset in a log, with the state that the preceding marks have set.
 type position struct {
 	offset            int64
-	time              int64 // of a line that begins here; 0 before the first time mark
+	time              int64 // the time of a line that begins here; 0 before the first time mark
 	job, task, source string
 }
 
@@ -89,7 +89,7 @@ func (f *taskFilter) mayHave(task string) bool {
 type index struct {
 	blocks []block
 	end    position
-	seen   version // what the log was when all of it had been indexed
+	seen   version // the version of the log when it was last indexed completely
 }
 
 // version changes whenever a log does.
@@ -163,7 +163,7 @@ func (d *Dir) extend(ctx context.Context, ix *index, name, job string, buf []byt
 	}
 	defer closeSegments(segments)
 	ix.blocks = slices.DeleteFunc(ix.blocks, func(b block) bool { return b.start.offset < segments[0].start() })
-	// Otherwise following a log would add a block for each search.
+	// Index a small last block again. Otherwise, following a log would add a block for each search.
 	if n := len(ix.blocks); n > 0 && ix.blocks[n-1].size < blockBytes/2 {
 		ix.end, ix.blocks = ix.blocks[n-1].start, ix.blocks[:n-1]
 	}

@@ -1,20 +1,21 @@
-// Package logdir keeps the logs of a node and of its workers: files in one directory that stay within a budget, whoever
-// writes them and however much.
+// Package logdir keeps the logs of a node and of its workers. The logs are files in one directory, whose total size
+// stays within a budget however much is written.
 //
-// A file holds lines. At its limit it becomes the old one, NAME.1, which replaces the one before it, and a new one
-// begins: of each log the newest lines are there. When all files together exceed the budget, the oldest of those that
-// nobody writes any more are removed, and after them the old ones of those that somebody does.
+// A file consists of lines. When it reaches its size limit, it is rotated: it becomes the log's old file, NAME.1, which
+// replaces the previous old file, and a new file begins. Each log therefore keeps its newest lines. If the files
+// together exceed the budget, the files of finished logs are removed, oldest first. After that, the old files of live
+// logs are removed.
 //
-// A line of the form {"mobula_mark":"TEXT"} is for readers of this package only. Earlier versions wrote the byte 0x1E,
-// a colon and the text. The texts are:
+// A line of the form {"mobula_mark":"TEXT"} is a mark, which only this package interprets. Earlier versions wrote the
+// byte 0x1E, a colon and the text. The texts are:
 //
-//	from OFFSET       the first line of a file before which there was another: where its next byte is in the whole log
-//	task TASK NAME    what follows was written by that task; TASK is "-" for nobody in particular
+//	from OFFSET       the first line of a file that continues a log; OFFSET is the next byte's offset in the log
+//	task TASK NAME    the following lines were written by that task; TASK is "-" if they belong to no task
 //	job JOB           the log belongs to that job; each file of a worker's log says so near its beginning
 //	time NS           when the next line was written, in Unix nanoseconds; each further byte adds one nanosecond
 //
-// So a place in a log is one number, however often the file has changed, and the lines of one task can be told from
-// those of others. A time is unique within the directory, so it orders the lines of all logs, and is the cursor of a
+// So a position in a log is a single offset, however often the log has been rotated, and the lines of one task can be
+// selected. A time is unique within the directory, so it orders the lines of all logs, and serves as the cursor of a
 // search. Readers skip marks that they do not know.
 package logdir
 
@@ -34,11 +35,11 @@ import (
 
 // Limits bound a directory; a zero field means its default.
 type Limits struct {
-	// FileBytes is the size at which a file becomes the old one; 0 is 8 MiB.
+	// FileBytes is the size at which a file is rotated; 0 means 8 MiB.
 	FileBytes int64
-	// TotalBytes is how much all files may have; 0 is 512 MiB.
+	// TotalBytes limits the total size of all files; 0 means 512 MiB.
 	TotalBytes int64
-	// Files is how many files there may be; 0 is 4,096.
+	// Files limits the number of files; 0 means 4,096.
 	Files int
 
 	searchBytes int // how much one search reads; tests lower it
@@ -71,7 +72,7 @@ type Dir struct {
 
 	mu      sync.Mutex         // guards all below
 	entries []*entry           // the oldest first
-	total   int64              // of their sizes
+	total   int64              // the sum of the entries' sizes
 	clock   int64              // the latest time that was given out
 	writing map[int64]struct{} // the times of the unfinished writes
 }
@@ -80,10 +81,11 @@ type Dir struct {
 type entry struct {
 	name string
 	size int64
-	live bool // somebody writes it, or, of an old one, the one after it
+	live bool // the file's log is still being written, even if this is its old file
 }
 
-// Open makes the directory if need be, for its owner only, and takes stock of what is in it.
+// Open opens a directory of logs, and lists its existing files. If necessary, it creates the directory with access for
+// its owner only.
 func Open(dir string, limits Limits) (*Dir, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open log directory: %w", err)
@@ -102,10 +104,10 @@ func Open(dir string, limits Limits) (*Dir, error) {
 	return d, nil
 }
 
-// Path returns where the directory is.
+// Path returns the path of the directory.
 func (d *Dir) Path() string { return d.path }
 
-// file returns where the file of that name is.
+// file returns the path of the file with this name.
 func (d *Dir) file(name string) string { return filepath.Join(d.path, name) }
 
 // Info is a file of the directory.
@@ -120,7 +122,8 @@ type Info struct {
 	Live bool
 }
 
-// List returns the files whose names match a pattern of package path, by name; the empty pattern matches all.
+// List returns the files whose names match a pattern of package path, sorted by name. The empty pattern matches all
+// files.
 func (d *Dir) List(pattern string) ([]*Info, error) {
 	if _, err := path.Match(pattern, ""); err != nil {
 		return nil, fmt.Errorf("pattern %q: %w", pattern, err)
@@ -149,7 +152,7 @@ func (d *Dir) stat(pattern string) ([]*Info, error) {
 	}
 	var found []*Info
 	for _, f := range names {
-		// The pattern is a good one.
+		// The caller has validated the pattern.
 		if matched, _ := path.Match(pattern, f.Name()); pattern != "" && !matched || !f.Type().IsRegular() {
 			continue
 		}
@@ -167,7 +170,7 @@ func (d *Dir) stat(pattern string) ([]*Info, error) {
 
 // find returns the entry of a file, or nil. It needs mu.
 func (d *Dir) find(name string) *entry {
-	for _, e := range slices.Backward(d.entries) { // what is looked for is mostly new
+	for _, e := range slices.Backward(d.entries) { // The wanted entry is usually recent.
 		if e.name == name {
 			return e
 		}
@@ -175,7 +178,7 @@ func (d *Dir) find(name string) *entry {
 	return nil
 }
 
-// add notes a new file, or that somebody writes a known one again.
+// add records a new file, or marks a known file as live again.
 func (d *Dir) add(name string, size int64) *entry {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -202,7 +205,7 @@ func (d *Dir) grew(e *entry, size int64) {
 	d.prune()
 }
 
-// rotated notes that a file has become the old one.
+// rotated records that a file has been rotated.
 func (d *Dir) rotated(e *entry) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -212,7 +215,7 @@ func (d *Dir) rotated(e *entry) {
 	e.name += oldSuffix
 }
 
-// ended notes that nobody writes a file any more.
+// ended records that a log is no longer being written.
 func (d *Dir) ended(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -240,7 +243,7 @@ func (d *Dir) prune() {
 		if i < 0 {
 			return
 		}
-		// It is gone, or cannot be removed: then trying again would not help either.
+		// An error means that the file is gone or cannot be removed. A retry would not help in either case.
 		_ = os.Remove(d.file(d.entries[i].name))
 		d.drop(d.entries[i])
 	}

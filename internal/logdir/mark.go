@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// MarkPrefix begins a line that is for readers of this package. Such a line is a JSON object, so a log of JSON
-	// lines stays valid.
+	// MarkPrefix begins a mark, which is a line that only this package interprets. A mark is a JSON object, so a log of
+	// JSON lines stays valid.
 	MarkPrefix = `{"mobula_mark":`
 	// oldMarkPrefix begins such a line in the logs of earlier versions.
 	oldMarkPrefix = "\x1e:"
@@ -24,7 +24,7 @@ func appendMark(lines []byte, text string) []byte {
 func markOf(line []byte) (string, bool) {
 	line = bytes.TrimSuffix(line, []byte{'\n'})
 	if quoted, ok := bytes.CutPrefix(line, []byte(MarkPrefix)); ok {
-		// It knows all escapes that appendMark writes.
+		// Unquote supports all escapes that appendMark writes.
 		text, _ := strconv.Unquote(string(bytes.TrimSuffix(quoted, []byte{'}'})))
 		return text, true
 	}
@@ -43,7 +43,8 @@ func AppendLine(lines, line []byte) []byte {
 	return append(append(lines, line...), '\n')
 }
 
-// TaskMark returns the line that says which task, "" for none, writes what follows, and what it is called.
+// TaskMark returns the mark that attributes the following lines to a task with the given name. An empty task means that
+// they belong to no task.
 func TaskMark(task, name string) []byte {
 	if task == "" {
 		task = "-"

@@ -13,26 +13,26 @@ import (
 )
 
 const (
-	// pageBytes is how much a page has, and scanBytes how much of the log is looked at for it, at most.
+	// pageBytes is the size at which a page is full. scanBytes limits how much of the log is scanned for one page.
 	pageBytes, scanBytes = 256 << 10, 4 << 20
-	// TailMax is the most lines from the end that can be asked for.
+	// TailMax is the largest value of Query.Tail that takes effect.
 	TailMax = 1_000_000
 )
 
-// ErrNotFound says that there is no log of that name (any more).
+// ErrNotFound says that a log does not exist, or no longer exists.
 var ErrNotFound = errors.New("no such log")
 
 // Query asks for a page of a log.
 type Query struct {
-	// Name is the log's: without the suffix of old files both files are read as one, with it the old one only.
+	// Name is the name of the log, whose two files are read as one. With the suffix ".1", only the old file is read.
 	Name string
-	// From is where to begin, and Inside whether that is inside the output of Task: as the page before says. 0 is the
-	// beginning of what is there.
+	// From is the offset at which to begin, and Inside says whether that offset is inside the output of Task. Both come
+	// from the previous page. A From of 0 means the oldest line that still exists.
 	From   int64
 	Inside bool
-	// Task leaves only the lines of a task, by the name that TaskMark has for it; empty leaves all.
+	// Task selects the lines of one task, which is identified as in TaskMark. If it is empty, all lines are selected.
 	Task string
-	// Tail begins that many lines before the end, instead of at From; below 0 it does not.
+	// Tail, unless it is negative, makes the page begin this many lines before the end, instead of at From.
 	Tail int
 }
 
@@ -40,14 +40,14 @@ type Query struct {
 type Page struct {
 	// Data is whole lines.
 	Data []byte
-	// Next and Inside are for the query of the page after this one.
+	// Next and Inside are the From and Inside of the query for the next page.
 	Next   int64
 	Inside bool
-	// Lost is how many bytes after the query's From are gone, because newer ones took their place.
+	// Lost is the number of bytes after the query's From that were removed to make room for newer output.
 	Lost int64
-	// End says that there was nothing more.
+	// End says that the page has reached the current end of the log.
 	End bool
-	// Live says that there may be more later.
+	// Live says that the log may still grow.
 	Live bool
 }
 
@@ -56,7 +56,7 @@ func (d *Dir) Read(q Query) (*Page, error) {
 	if q.Name != filepath.Base(q.Name) || !filepath.IsLocal(q.Name) || q.Name == "." {
 		return nil, fmt.Errorf("%w: %q is not a file of the log directory", ErrNotFound, q.Name)
 	}
-	live := d.isLive(q.Name) // first: what was written before the end is there to be read
+	live := d.isLive(q.Name) // Check this first, so that the read sees all lines of a log that is reported as finished.
 	segments, err := d.segments(q.Name)
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (d *Dir) isLive(name string) bool {
 // segments opens the files of a log, the oldest first.
 func (d *Dir) segments(name string) ([]*segment, error) {
 	newest, err := d.segment(name)
-	// It has just become the old one, or was removed.
+	// The file has just been rotated, or it was removed.
 	if errors.Is(err, ErrNotFound) && !strings.HasSuffix(name, oldSuffix) {
 		if old, errOld := d.segment(name + oldSuffix); errOld == nil {
 			return []*segment{old}, nil
@@ -106,17 +106,17 @@ func (d *Dir) segments(name string) ([]*segment, error) {
 		return []*segment{newest}, nil
 	case err != nil:
 		return nil, errors.Join(err, newest.file.Close())
-	case newest.size == 0: // The writer has created the file, but has not yet written where the file stands in the log.
+	case newest.size == 0: // The writer has created the file, but has not yet written its "from" mark.
 		return []*segment{old}, newest.file.Close()
 	case old.base < newest.base && old.end() <= newest.base+newest.head:
 		return []*segment{old, newest}, nil
-	default: // the newest has just become the old one
+	default: // The file was rotated between the two opens.
 		return []*segment{newest}, old.file.Close()
 	}
 }
 
 func (d *Dir) segment(name string) (*segment, error) {
-	if name != filepath.Base(name) { // nothing outside of the directory
+	if name != filepath.Base(name) { // The name must not lead outside the directory.
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	}
 	f, err := os.OpenFile(d.file(name), os.O_RDONLY|syscall.O_NOFOLLOW, 0)
@@ -137,13 +137,13 @@ func (d *Dir) segment(name string) (*segment, error) {
 type cursor struct {
 	segments []*segment
 	task     string
-	at       int64 // of the next line in the whole log
+	at       int64 // the offset of the next line in the whole log
 	inside   bool
 	live     bool
 }
 
-// scan hands on the lines from where it stands, until take returns false, after most bytes, or at the end, which it
-// reports.
+// scan passes the lines from the cursor's position to take. It stops when take returns false, after about most bytes,
+// or at the end of the log. It reports whether it has reached the end.
 func (c *cursor) scan(most int64, take func(line []byte, at int64) bool) (end bool, err error) {
 	buf := make([]byte, readBytes)
 	for _, s := range c.segments {
@@ -163,17 +163,18 @@ func (c *cursor) scan(most int64, take func(line []byte, at int64) bool) (end bo
 				return false, nil
 			}
 			if used == 0 {
-				break // a line that is being written
+				break // The last line is still being written.
 			}
 		}
 	}
 	return true, nil
 }
 
-// readBytes is how much is read at once; a longer line comes in parts.
+// readBytes is the size of one read. A longer line is delivered in parts.
 const readBytes = 64 << 10
 
-// lines hands on the lines of a chunk and returns how much of it they are; last says that an unfinished one is whole.
+// lines passes the lines of a chunk to take, and returns the number of bytes that it has consumed. If last is true, a
+// final line without a newline counts as complete.
 func (c *cursor) lines(chunk []byte, last bool, take func([]byte, int64) bool) (used int, goOn bool) {
 	for used < len(chunk) {
 		rest := chunk[used:]
@@ -196,7 +197,7 @@ func (c *cursor) lines(chunk []byte, last bool, take func([]byte, int64) bool) (
 	return used, true
 }
 
-// controlled takes a line that is for this package, and reports whether it is one.
+// controlled reports whether a line is a mark. A task mark also updates c.inside.
 func (c *cursor) controlled(line []byte) bool {
 	rest, ok := markOf(line)
 	if !ok {
@@ -209,10 +210,10 @@ func (c *cursor) controlled(line []byte) bool {
 	return true
 }
 
-// seekTail goes to that many lines before the end.
+// seekTail moves the cursor to count lines before the end.
 func (c *cursor) seekTail(count int) error {
 	c.at, c.inside = c.segments[0].start(), false
-	var ring []int64 // where the last lines are; next is the oldest of them once it is full
+	var ring []int64 // the offsets of the last lines; once the ring is full, next is the index of the oldest
 	next := 0
 	for end := false; !end; {
 		var err error

@@ -15,11 +15,11 @@ const searchBytes = 64 << 20 // limits.md: logSearch
 type Search struct {
 	// Log selects logs by their names. It returns the time of the earliest line that is wanted from the log.
 	Log func(name string) (since int64, selected bool)
-	// Job and Task are as in CreateTimed and TaskMark. Text is a part of the line, in any case.
+	// Job and Task are as in CreateTimed and TaskMark. Text is a substring of the line, and ignores case.
 	Job, Task, Text string
 	// Source selects lines by the name in TaskMark, unless it is nil.
 	Source func(name string) bool
-	// After leaves only the lines with a later time.
+	// After selects the lines with a later time.
 	After int64
 	// Newest asks for the last lines instead of the first.
 	Newest bool
@@ -38,7 +38,8 @@ type Line struct {
 type Found struct {
 	// Lines are in the order of their times.
 	Lines []Line
-	// Through is the After of the search that continues this one. No line up to that time is written later.
+	// Through is the value of After for the search that continues this one. All lines up to that time have already been
+	// written.
 	Through int64
 	// More says that the search stopped at a limit.
 	More bool
@@ -52,7 +53,7 @@ type search struct {
 	after, last int64 // The result has the keys in (after, last].
 	text        []byte
 	found       Found
-	size        int // of the text in found
+	size        int // the total length of the text in found
 }
 
 // Search returns the lines that match. The first search after a while indexes what was written meanwhile.

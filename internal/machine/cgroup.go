@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// groupDirectories returns the directories of the control groups that this process is in and that have one of the
-// controllers, and of those around them, from the inside out. root is the root of the file system. Inside a container
-// the path of a group may be one of the host's: then a directory does not exist, and the last one, the mount itself, is
-// the container's own group.
+// groupDirectories returns the directories of this process's control groups that have one of the controllers, and those
+// of their ancestors, innermost first. root is the root of the file system. Inside a container, the path of a group may
+// refer to the host's hierarchy. In that case, the inner directories do not exist, and the last one, the mount point
+// itself, is the container's own group.
 func groupDirectories(root fs.FS, controllers ...string) []string {
 	const mount = "sys/fs/cgroup"
 	text, err := fs.ReadFile(root, "proc/self/cgroup")
@@ -20,7 +20,7 @@ func groupDirectories(root fs.FS, controllers ...string) []string {
 	}
 	var dirs []string
 	for line := range strings.Lines(string(text)) {
-		// "0::/path" in the second version, "4:memory:/path" in the first.
+		// The format is "0::/path" in version 2, and "4:memory:/path" in version 1.
 		parts := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(parts) != 3 {
 			continue
@@ -55,8 +55,8 @@ func (m *Machine) ThreadLimit() (limit uint64, found bool) {
 	return limit, found
 }
 
-// KillsWholeGroup reports whether the kernel, if it kills this process or a child for lack of memory, kills all
-// processes of the control group.
+// KillsWholeGroup reports whether the kernel kills all processes of the control group whenever it kills this process or
+// a child for lack of memory.
 func (m *Machine) KillsWholeGroup() bool {
 	return slices.ContainsFunc(m.groups, func(group string) bool {
 		n, _ := readNumber(m.root, path.Join(group, "memory.oom.group"))
@@ -64,7 +64,7 @@ func (m *Machine) KillsWholeGroup() bool {
 	})
 }
 
-// readNumber reads a file that holds one number; "max" is none.
+// readNumber reads a file that contains one number. It returns false for anything else, including "max".
 func readNumber(root fs.FS, name string) (uint64, bool) {
 	text, err := fs.ReadFile(root, name)
 	if err != nil {
@@ -74,7 +74,7 @@ func readNumber(root fs.FS, name string) (uint64, bool) {
 	return n, err == nil
 }
 
-// readField reads a line "name number" of a file that has many, as memory.stat has.
+// readField returns the number of a field in a file whose lines have the form "name number", such as memory.stat.
 func readField(root fs.FS, name, field string) (uint64, bool) {
 	text, err := fs.ReadFile(root, name)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// cpuSteps is how finely a node counts a CPU.
+// cpuSteps is the number of units into which a node divides a CPU.
 const cpuSteps = 10_000
 
 // tick is the unit of /proc/stat on every architecture that Go supports.

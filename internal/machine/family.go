@@ -12,7 +12,8 @@ import (
 const (
 	// overlapAge is the least time for which the overlap of a family is reused.
 	overlapAge = time.Second
-	// overlapCostFactor keeps the readings of an overlap below 2 % of the time. They take about 10 ms for each GiB.
+	// overlapCostFactor keeps the time spent on measuring an overlap below 2 %. A measurement takes about 10 ms for
+	// each GiB.
 	overlapCostFactor = 50
 )
 
@@ -40,8 +41,8 @@ type overlap struct {
 	expires time.Time
 }
 
-// FamilyMeter returns a meter that counts a subprocess once it has known it for the time settle. Between vfork and
-// exec, a subprocess reports all its parent's memory as its own.
+// FamilyMeter returns a meter that counts a subprocess only after it has seen the subprocess for the duration settle.
+// The reason is that between vfork and exec, a subprocess reports all its parent's memory as its own.
 func (m *Machine) FamilyMeter(settle time.Duration) *FamilyMeter {
 	return &FamilyMeter{machine: m, settle: settle, overlaps: make(map[int]overlap)}
 }
@@ -72,7 +73,7 @@ func (fm *FamilyMeter) Measure(leaders []int) map[int]ProcessUse {
 
 // scan updates the table of processes.
 func (fm *FamilyMeter) scan(now time.Time) {
-	entries, _ := fs.ReadDir(fm.machine.root, "proc") // Without the list, each leader is alone.
+	entries, _ := fs.ReadDir(fm.machine.root, "proc") // If the list cannot be read, each family has only its leader.
 	known := make(map[int]relatives, len(entries))
 	for _, e := range entries {
 		if c := e.Name()[0]; c < '0' || c > '9' {
@@ -130,7 +131,8 @@ func (fm *FamilyMeter) measure(members []int) (sum ProcessUse, alive bool) {
 	return sum, true
 }
 
-// overlapOf returns the overlap of a family. It grows only by a fork, so an old reading errs towards too little use.
+// overlapOf returns the overlap of a family. An overlap grows only through a fork, so a stale value can only
+// underestimate the family's memory.
 func (fm *FamilyMeter) overlapOf(members []int) uint64 {
 	slices.Sort(members[1:])
 	began := time.Now()

@@ -66,7 +66,7 @@ func (m *Machine) FullestMemory() (Memory, error) {
 	})
 }
 
-// choose returns the memory of the machine, or of the limited control group that comes before all others.
+// choose returns the memory that sorts first according to before, among the machine and its limited control groups.
 func (m *Machine) choose(before func(a, b Memory) bool) (Memory, error) {
 	chosen, err := m.HostMemory()
 	if err != nil {

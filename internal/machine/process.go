@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// ProcessUse is what one process uses.
+// ProcessUse is the CPU time and the memory that one process uses.
 type ProcessUse struct {
 	// CPU is the time that its threads have run since it started.
 	CPU time.Duration

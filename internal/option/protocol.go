@@ -7,7 +7,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// NodeName returns the name by which a node's messages call a numeric option.
+// NodeName returns the name of a numeric option in a node's messages.
 func (k *Option) NodeName() string { return strings.TrimSuffix(k.Field, "_ns") }
 
 // Get returns the value of a numeric option, and whether it is set. A field that is not optional is set unless it is 0.

@@ -18,7 +18,8 @@ func Check(nc net.Conn, uid int) error {
 	return checkUser(uc, uid)
 }
 
-// checkUser ignores the peer's pid, because a process in another pid namespace knows itself by a different one.
+// checkUser compares only the user. It ignores the peer's pid, because a process in another pid namespace sees a
+// different pid for itself.
 func checkUser(uc *net.UnixConn, uid int) error {
 	raw, err := uc.SyscallConn()
 	if err != nil {

@@ -2,5 +2,5 @@
 
 package platform
 
-// Linux reports whether this program may use what only Linux has, such as /proc.
+// Linux reports whether this program may use features that only Linux has, such as /proc.
 const Linux = true

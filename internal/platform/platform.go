@@ -1,8 +1,8 @@
-// Package platform says which of the two back ends this program was built with, and has what differs between Linux and
-// macOS in both.
+// Package platform says which of the two back ends this program was built with. It also has the functions that differ
+// between Linux and macOS, whichever back end is used.
 //
 // The Linux back end is in the files named *_linux.go. The portable back end is in those named *_other.go, and uses
-// only what macOS has too. The build tag "portable" selects it on Linux, where it can be tested.
+// only features that macOS has too. The build tag "portable" selects it on Linux, where it can be tested.
 // docs/adr/0045-portable-back-end.md has the decisions.
 package platform
 
@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// MachO is how an executable for macOS begins.
+// MachO is the magic number at the start of an executable for macOS.
 const MachO = "\xcf\xfa\xed\xfe"
 
 // socketBytes is the size of a Unix socket's buffers. The default is 208 KiB on Linux, and 8 KiB on macOS.

@@ -28,8 +28,8 @@ const (
 )
 
 const (
-	// MinLength is the length of the shortest token that may admit a node. A false server receives a proof of the
-	// token, and can test guesses against it. 22 random characters of base 64 have 128 bits.
+	// MinLength is the length of the shortest token that may admit a node. An attacker who impersonates a server
+	// receives a proof of the token, and can test guesses against it. 22 random characters of base 64 have 128 bits.
 	MinLength = 22 // limits.md: secretLength
 	// maxLength bounds a token, which travels in an HTTP header.
 	maxLength = 4096
@@ -128,7 +128,7 @@ func create(path string) error {
 	}
 	defer os.Remove(f.Name()) //nolint:errcheck // only its owner can read a file that stays
 	secret := make([]byte, 32)
-	_, _ = rand.Read(secret) // never fails: crypto/rand ends the process instead
+	_, _ = rand.Read(secret) // Read never fails: crypto/rand terminates the process instead.
 	_, err = f.WriteString(hex.EncodeToString(secret))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err

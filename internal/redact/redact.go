@@ -6,8 +6,8 @@ import "strings"
 
 const hidden = "***"
 
-// URLs returns a text whose URLs have neither a login nor a query, which may hold a signature. If the text is JSON, so
-// is the result.
+// URLs returns the text with the credentials and the query of each URL hidden. A query may contain a signature. If the
+// text is valid JSON, so is the result.
 func URLs(text string) string {
 	var out strings.Builder
 	for {
@@ -54,7 +54,8 @@ func hasQuery(text string) bool {
 	return found && !strings.ContainsAny(name, ` "`)
 }
 
-// withoutSecrets takes what follows the scheme. In Azure's URIs, a name without a password is the container.
+// withoutSecrets hides the credentials and the query in the part of a URL that follows the scheme. In Azure's URIs, a
+// user name without a password is the container's name, and stays visible.
 func withoutSecrets(url string, isAzure bool) string {
 	authority, _, _ := strings.Cut(url, "/")
 	at := strings.LastIndexByte(authority, '@')

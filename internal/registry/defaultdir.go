@@ -38,7 +38,8 @@ func DefaultDir() (string, error) {
 	return defaultDirIn(filepath.Join(cache, "mobula"), host), err
 }
 
-// defaultDirIn chooses between a host's directory below old, and old itself, which earlier versions used on every host.
+// defaultDirIn chooses between the host's own directory below old, and old itself. Earlier versions used old on every
+// host.
 func defaultDirIn(old, host string) string {
 	own := filepath.Join(old, hostPrefix+filepath.Base(host))
 	if len(own) > dirMax {
@@ -69,7 +70,7 @@ func HasNode(dir string) bool {
 }
 
 func hasHostDirs(dir string) bool {
-	entries, _ := os.ReadDir(dir) // What could be read is used.
+	entries, _ := os.ReadDir(dir) // After an error, the partial list is used.
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name(), hostPrefix) {
 			return true

@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// embeddedName is the directory, in each place, with the entries of embedded nodes. They are kept apart because earlier
-// versions take every entry of a place for a long-running node.
+// embeddedName is the subdirectory, in each registry directory, that has the entries of embedded nodes. They are kept
+// apart because earlier versions treat every entry of a registry directory as a long-running node.
 const embeddedName = "embedded"
 
 // NewEmbedded returns the registration of the node that the parent of this process has started for itself. Only

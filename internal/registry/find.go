@@ -28,13 +28,13 @@ var errNoNode = errors.New("could not find any running Mobula node of this user 
 type Node struct {
 	// Dir is the node's directory.
 	Dir string
-	// Indirect says that the node does not listen at the address. It is that of a server of its cluster, or another
-	// address of this machine.
+	// Indirect says that the node does not listen at the address. The address belongs to a server of the node's
+	// cluster, or is another address of this machine.
 	Indirect bool
 }
 
-// NeedsLookup reports whether an address is for Find: "auto" or HOST:PORT. Other addresses are paths, and so is the
-// name of a file that exists.
+// NeedsLookup reports whether an address must be passed to Find: "auto", HOST:PORT, or a URL, which Find refuses. Any
+// other address is a path, and so is the name of an existing file.
 func NeedsLookup(address string) bool {
 	if _, err := os.Stat(address); err == nil || strings.HasPrefix(address, "unix:") {
 		return false
@@ -85,7 +85,7 @@ func FindImplicit(ctx context.Context) (_ Node, found bool, _ error) {
 // runningNodes returns the user's long-running nodes on this machine, the oldest first.
 func runningNodes(ctx context.Context) []*entry { return runningIn(ctx, "") }
 
-// runningIn returns the running nodes that have an entry in this folder of any place, the oldest first.
+// runningIn returns the running nodes that have an entry in this folder of any registry directory, the oldest first.
 func runningIn(ctx context.Context, folder string) []*entry {
 	var nodes []*entry
 	for _, place := range places() {
@@ -117,7 +117,7 @@ func match(ctx context.Context, nodes []*entry, address string) (Node, error) {
 	host, port, _ := net.SplitHostPort(address) // NeedsLookup has checked it.
 	ips := resolve(ctx, host)
 	same := func(other string) bool {
-		h, p, _ := net.SplitHostPort(other) // A malformed one has no port.
+		h, p, _ := net.SplitHostPort(other) // A malformed address yields no port, so it does not match.
 		return p == port && (strings.EqualFold(h, host) || overlap(ips, resolve(ctx, h)))
 	}
 	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Own, same) }); i >= 0 {
@@ -126,7 +126,7 @@ func match(ctx context.Context, nodes []*entry, address string) (Node, error) {
 	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Servers, same) }); i >= 0 {
 		return Node{Dir: nodes[i].Dir, Indirect: true}, nil
 	}
-	// Scripts say localhost:6380, or the machine's name, whichever of the machine's addresses the node listens on.
+	// Scripts use localhost:6380 or the machine's name, regardless of the address on which the node listens.
 	hasPort := func(own string) bool { return strings.HasSuffix(own, ":"+port) }
 	if i := slices.IndexFunc(nodes, func(e *entry) bool { return slices.ContainsFunc(e.Own, hasPort) }); i >= 0 &&
 		IsLocal(ips) {
@@ -182,7 +182,7 @@ func overlap(a, b []netip.Addr) bool {
 // IsLocal reports whether one of the addresses is this machine's.
 func IsLocal(ips []netip.Addr) bool {
 	var local []netip.Addr
-	addresses, _ := net.InterfaceAddrs() // Without them only loopback addresses count.
+	addresses, _ := net.InterfaceAddrs() // If this fails, only loopback addresses count.
 	for _, a := range addresses {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			local = append(local, prefix.Addr())

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// rayStartsName is the directory, in each place, with one symbolic link for each run of "ray start". The link leads to
-// the node's directory, and is named TIME.PID-SLURM_JOB_ID, or TIME.PID- outside Slurm. The Python client reads these
-// links too.
+// rayStartsName is the subdirectory, in each registry directory, with one symbolic link for each run of "ray start".
+// The link leads to the node's directory, and is named TIME.PID-SLURM_JOB_ID, or TIME.PID- outside Slurm. The Python
+// client reads these links too.
 const rayStartsName = "ray"
 
 // RayStart is one run of "ray start" on this machine. Its node may be running, waiting for its head, or gone.
@@ -25,7 +25,7 @@ type RayStart struct {
 	OtherJob bool
 
 	link string
-	pid  int // of the node's process; 0 if it is not known
+	pid  int // the node's process id; 0 if it is not known
 }
 
 // RecordRayStart records that this process is a run of "ray start".
@@ -53,7 +53,7 @@ func RayStarts() []RayStart {
 		if checkOwner(place) != nil {
 			continue
 		}
-		files, _ := os.ReadDir(filepath.Join(place, rayStartsName)) // What could be read is used.
+		files, _ := os.ReadDir(filepath.Join(place, rayStartsName)) // After an error, the partial list is used.
 		for _, f := range files {
 			link := filepath.Join(place, rayStartsName, f.Name())
 			if dir, err := os.Readlink(link); err == nil {
@@ -71,7 +71,8 @@ func RayStarts() []RayStart {
 	return starts
 }
 
-// Forget removes the record of a run whose directory is missing, unless its process [mayRunUnseen].
+// Forget removes the record of a run whose directory is missing, unless its process may still be running. See
+// [mayRunUnseen].
 func (s RayStart) Forget() {
 	if !mayRunUnseen(s.pid) {
 		_ = os.Remove(s.link) // Another process may have removed it.

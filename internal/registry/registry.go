@@ -1,4 +1,4 @@
-// Package registry lists the standing nodes that a user runs on this machine, so that a program can find one by the
+// Package registry lists the long-running nodes that a user runs on this machine, so that a program can find one by the
 // address of its cluster.
 //
 // A program always talks to a node on its own machine, through the node's directory. Each node of mobula up or mobula
@@ -26,7 +26,7 @@ import (
 	"time"
 )
 
-// version is that of the format of an entry. Entries of other versions are ignored.
+// version is the version of an entry's format. Entries of other versions are ignored.
 const version = 1
 
 // entry is the content of a node's file.
@@ -48,14 +48,14 @@ type entry struct {
 	SlurmJob string `json:"slurm_job,omitempty"`
 }
 
-// Registration keeps the entry of one node up to date. Its methods may be called from any goroutine. Those of a nil
-// Registration do nothing.
+// Registration keeps the entry of one node up to date. Its methods may be called from any goroutine. The methods of a
+// nil Registration do nothing.
 type Registration struct {
-	folder string // the directory of the entry within a place; empty for a long-running node
+	folder string // the entry's subdirectory in a registry directory; empty for a long-running node
 
 	mu    sync.Mutex
 	entry entry  // guarded by mu
-	path  string // of the file; empty before Publish and after Close; guarded by mu
+	path  string // the entry's file; empty before Publish and after Close; guarded by mu
 }
 
 // New returns the registration of the node in a directory. Nobody finds the node before Publish.
@@ -75,7 +75,8 @@ func (r *Registration) SetAddresses(own, servers []string) error {
 	return errors.Join(write(r.path, r.entry), writeClusterAddress(r.entry.Dir, servers))
 }
 
-// Publish enters the node, which must accept drivers already. It also removes the entries of nodes that were killed.
+// Publish adds the node to the registry. The node must already accept drivers. Publish also removes the entries of
+// nodes that were killed.
 func (r *Registration) Publish(ctx context.Context) error {
 	if r == nil {
 		return nil
@@ -141,7 +142,7 @@ func StateDir() string {
 	return filepath.Join(state, "mobula", filepath.Base(host))
 }
 
-// places returns the directories that may hold entries, the preferred one first.
+// places returns the registry directories, which may hold entries. The preferred one is first.
 func places() []string {
 	temporary := filepath.Join(os.TempDir(), "mobula-nodes-"+strconv.Itoa(os.Getuid()))
 	if state := StateDir(); state != "" {
@@ -150,7 +151,7 @@ func places() []string {
 	return []string{temporary}
 }
 
-// checkOwner refuses a directory in which another user could enter a node.
+// checkOwner returns an error for a directory in which another user could register a node.
 func checkOwner(dir string) error {
 	info, err := os.Lstat(dir)
 	if err != nil {
@@ -163,8 +164,8 @@ func checkOwner(dir string) error {
 	return nil
 }
 
-// fileName returns the name of the entry of the node that runs in a directory. It derives from the node's token, which
-// is new at each start. So an entry is never mistaken for that of a later node in the same directory.
+// fileName returns the name of the entry of the node that runs in a directory. The name derives from the node's token,
+// which is new at each start. So an entry is never mistaken for the entry of a later node in the same directory.
 func fileName(dir string) (string, error) {
 	token, err := os.ReadFile(filepath.Join(dir, "token"))
 	if err != nil {
@@ -190,12 +191,12 @@ func replaceFile(path string, content []byte) error {
 	return os.Rename(path+".new", path)
 }
 
-// read returns the entries in a folder of a place whose nodes run, and the paths of those whose nodes do not.
+// read reads a folder of a registry directory. It returns the entries of running nodes, and the paths of stale entries.
 func read(ctx context.Context, place, folder string) (running []*entry, stale []string) {
 	if checkOwner(place) != nil {
 		return nil, nil
 	}
-	files, _ := os.ReadDir(filepath.Join(place, folder)) // What could be read is used.
+	files, _ := os.ReadDir(filepath.Join(place, folder)) // After an error, the partial list is used.
 	for _, f := range files {
 		path := filepath.Join(place, folder, f.Name())
 		var e entry

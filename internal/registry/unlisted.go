@@ -1,6 +1,6 @@
 package registry
 
-// unlistedName is the directory, in each place, with the entries of unlisted nodes.
+// unlistedName is the subdirectory, in each registry directory, with the entries of unlisted nodes.
 const unlistedName = "unlisted"
 
 // NewUnlisted returns the registration of a node of a test cluster. [Find] finds it by a HOST:PORT, but never for Auto.

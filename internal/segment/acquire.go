@@ -99,7 +99,7 @@ func (w *Writer) ask(ctx context.Context, wt *waiter) error {
 	stop := make(chan struct{})
 	defer close(stop)
 	defer cancel()
-	go func() { // ends with this call
+	go func() { // This goroutine exits when ask returns.
 		select {
 		case <-wt.ready:
 			cancel()

@@ -57,8 +57,8 @@ func (l *lender) lend(mp *mapping, b Block) ([]byte, error) {
 	return unsafe.Slice((*byte)(unsafe.Add(to, lead)), b.Size), nil
 }
 
-// moveFromStaging moves n bytes out of the staging mapping. It fails if another loan has given that mapping up, because
-// from may then be the address of other memory.
+// moveFromStaging moves n bytes out of the staging mapping. It fails if another loan has closed or abandoned that
+// mapping, because from may then be the address of other memory.
 func (mp *mapping) moveFromStaging(from, to unsafe.Pointer, n uintptr) error {
 	mp.stagingMu.Lock()
 	defer mp.stagingMu.Unlock()

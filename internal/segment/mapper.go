@@ -22,8 +22,8 @@ var (
 	ErrOutOfBounds = errors.New("block reaches beyond its segment")
 )
 
-// Mapper keeps the segments that a process reads mapped, each once and read-only. All methods may be called from any
-// goroutine.
+// Mapper maps the segments that a process reads. Each segment is mapped once, and is read-only. All methods may be
+// called from any goroutine.
 type Mapper struct {
 	// table is copied and replaced when a segment is added or dropped, so that a lookup takes no lock.
 	table atomic.Pointer[map[uint32]*mapping]

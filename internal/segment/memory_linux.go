@@ -23,7 +23,7 @@ type kernel struct {
 	// flags are the supported flags of memfd_create.
 	flags int
 	// seals are the seals that can be set while a writable mapping exists. Without F_SEAL_FUTURE_WRITE (before Linux
-	// 5.1, or on gVisor), only their own read-only mappings keep readers from writing.
+	// 5.1, or on gVisor), readers are kept from writing only by the protection of their own mappings.
 	seals int
 	// hugeByFault means that only a fault on an advised mapping allocates huge pages, and fallocate does not.
 	hugeByFault bool

@@ -117,7 +117,7 @@ func newSegment(f *os.File, length uint64) (*Segment, error) {
 	return withMapping(f, data), nil
 }
 
-// openFile maps a file on disk that the node has created for a writer. It takes the descriptor over, also when it
+// openFile maps a file on disk that the node has created for a writer. It takes ownership of the descriptor, even if it
 // fails.
 func openFile(f *os.File, length uint64) (*Segment, error) {
 	var data []byte

@@ -73,7 +73,8 @@ func (c WriterConfig) withDefaults() WriterConfig {
 	return c
 }
 
-// NeedGrantError means that no segment has room: the node must grant one first. Writer.Acquire asks by itself.
+// NeedGrantError means that no segment has room, so the node must grant one first. Writer.Acquire requests the grant
+// itself.
 type NeedGrantError struct {
 	// Bytes is the size of the object.
 	Bytes uint64
@@ -136,8 +137,8 @@ func NewWriter(cfg WriterConfig, g Granter) *Writer {
 	}
 }
 
-// Alloc allocates an object of size bytes in a segment that exists, and returns its place and its memory, whose content
-// is arbitrary. The error is a *NeedGrantError when there is no room.
+// Alloc allocates an object of size bytes in an existing segment. It returns the object's block and its memory, whose
+// content is arbitrary. If there is no room, the error is a *NeedGrantError.
 func (w *Writer) Alloc(size uint64) (Block, []byte, error) {
 	if err := checkSize(size); err != nil {
 		return Block{}, nil, err
@@ -166,7 +167,7 @@ func checkSize(size uint64) error {
 func (w *Writer) back(a *arena, b Block) (Block, []byte, error) {
 	if err := a.segment.Back(b.End()); err != nil {
 		err = errors.Join(fmt.Errorf("allocate object of %d bytes: %w", b.Size, err), w.Free(b))
-		_, trimErr := w.Trim(0) // The part that was backed would keep the machine full.
+		_, trimErr := w.Trim(0) // Release the memory that was backed, or the machine would stay full.
 		return Block{}, nil, errors.Join(err, trimErr)
 	}
 	w.prefault(a, b.Size)
@@ -360,7 +361,8 @@ func (a *arena) freeBlock(b Block) state {
 // arenaOf returns the arena of a block, also after Close. mu is held.
 func (w *Writer) arenaOf(b Block) *arena { return w.byID[b.Segment] }
 
-// Segments returns how many segments the Writer has, their length and the length of those that are empty, in bytes.
+// Segments returns the number of the Writer's segments, their total length, and the total length of the empty ones. The
+// lengths are in bytes.
 func (w *Writer) Segments() (n int, length, empty uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

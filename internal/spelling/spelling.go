@@ -1,4 +1,4 @@
-// Package spelling finds the name that somebody has probably meant.
+// Package spelling suggests the correct name for a misspelled one.
 package spelling
 
 import (
@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// wordMax bounds the work, which grows with the product of two lengths.
+// wordMax limits the length of a word, because the work grows with the product of the lengths of two words.
 const wordMax = 256
 
-// Nearest returns the candidate that was probably meant by word: the one with the fewest edits, if they are few for a
-// word of that length. It returns the empty string if none is near, and the first of several that are equally near.
+// Nearest returns the candidate with the smallest edit distance from word, if that distance is small for a word of that
+// length. Otherwise it returns "". Among equally near candidates, it returns the first.
 func Nearest(word string, candidates []string) string {
 	word = strings.ToLower(strings.ReplaceAll(word, "-", "_"))
 	if len(word) > wordMax {
@@ -46,8 +46,8 @@ func distance(a, b string) int {
 	return row[len(b)]
 }
 
-// NearestFunction does the same for full names of functions, "import/path.Func". The directories, which most have in
-// common, do not count.
+// NearestFunction is like Nearest for full names of functions, such as "import/path.Func". It ignores the directories,
+// which most names have in common.
 func NearestFunction(name string, candidates []string) string {
 	short := make([]string, len(candidates))
 	for i, c := range candidates {

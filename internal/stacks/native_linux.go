@@ -25,7 +25,8 @@ const (
 	// watchFor is how long the threads are watched before a dump, and dumpQuiet is the silence after which a dump is
 	// complete.
 	watchFor, dumpQuiet = 200 * time.Millisecond, 100 * time.Millisecond
-	// requestsMin is how often the serving thread must ask for the interpreter lock in vain. It asks every 5 ms.
+	// requestsMin is the least number of times that the serving thread must fail to get the interpreter lock. It asks
+	// for the lock every 5 ms.
 	requestsMin = 3
 )
 
@@ -41,7 +42,7 @@ var dumping sync.Mutex
 // serves the stacks, so no system call of user code is interrupted. The default action of the signal is to ignore it,
 // so it cannot kill the worker.
 //
-// faulthandler reads the frames of other threads without the lock, and can crash the worker unless they stand still. So
+// faulthandler reads the frames of other threads without the lock, and can crash the worker if those frames change. So
 // ReadBlocked first checks that the serving thread keeps asking for the lock, and that the lock does not pass between
 // other threads. It checks again directly before the signal, because the native call may have returned meanwhile. If
 // the call returns during the dump, its thread stops at the next check for the serving thread's request.

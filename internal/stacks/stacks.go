@@ -76,7 +76,7 @@ func Serve(l net.Listener, take func() Snapshot) {
 		if peercred.Check(c, os.Geteuid()) == nil && c.SetWriteDeadline(time.Now().Add(writeTimeout)) == nil {
 			_ = json.NewEncoder(c).Encode(take()) // The node reports an incomplete answer.
 		}
-		_ = c.Close() // Likewise.
+		_ = c.Close() // The node reports an incomplete answer.
 	}
 }
 
@@ -99,7 +99,7 @@ func ask(ctx context.Context, address string, request, answer any) error {
 	case errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT):
 		return ErrUnsupported
 	case errors.Is(err, syscall.EAGAIN) || errors.Is(err, context.DeadlineExceeded):
-		// With EAGAIN, earlier connections fill its backlog.
+		// EAGAIN means that earlier connections fill the worker's listen backlog.
 		<-ctx.Done()
 		return ctx.Err()
 	case err != nil:

@@ -157,7 +157,7 @@ func (c *Child) Conn() *net.UnixConn { return c.conn }
 // the connection, which then cannot carry a session.
 func (c *Child) Gone() <-chan struct{} {
 	c.goneOnce.Do(func() {
-		go func() { // Lives as long as the process or the connection.
+		go func() { // This goroutine runs until the process exits or the connection closes.
 			_, _ = io.Copy(io.Discard, c.conn) // An error and EOF both mean that the starter is gone.
 			close(c.gone)
 		}()

@@ -117,7 +117,8 @@ func (s *Starter) Await(ctx context.Context, timeout time.Duration) error {
 		return fmt.Errorf("await takeover: %w", err)
 	}
 	stop := context.AfterFunc(ctx, func() {
-		_ = s.conn.SetReadDeadline(time.Unix(1, 0)) // Fails only on a closed connection, whose read has ended.
+		// This fails only on a closed connection, and then the read has returned.
+		_ = s.conn.SetReadDeadline(time.Unix(1, 0))
 	})
 	err := s.readAnswer()
 	if !stop() && ctx.Err() != nil && err != nil {

@@ -54,9 +54,9 @@ const (
 const (
 	// ExitCode is the exit code of a process that was given a role and could not take it over.
 	ExitCode = 3
-	// DefaultTimeout is how long a started process has until it must have taken over. It is long because an overloaded
-	// machine starts processes slowly. It does not delay the report of a process that has exited, because that closes
-	// the descriptor.
+	// DefaultTimeout is the time within which a started process must take over. It is long because an overloaded
+	// machine starts processes slowly. It does not delay the report of a process that has exited, because the exit
+	// closes the descriptor.
 	DefaultTimeout = time.Minute // limits.md: workerStart
 
 	version = 1
@@ -65,8 +65,8 @@ const (
 	reasonMax  = 4 << 10
 	readyByte  = 1
 	refuseByte = 2
-	// ioTimeout bounds reads and writes of a message that should be there already. The process itself may be stalled
-	// after it has set the deadline.
+	// ioTimeout limits the reading and writing of a role message, which normally does not block. It is long because the
+	// process itself may be stalled after it has set the deadline.
 	ioTimeout = DefaultTimeout
 )
 
@@ -92,7 +92,7 @@ type Secret [32]byte
 // NewSecret returns a random secret.
 func NewSecret() Secret {
 	var s Secret
-	_, _ = rand.Read(s[:]) // Never fails: crypto/rand ends the process instead.
+	_, _ = rand.Read(s[:]) // Read never fails: crypto/rand terminates the process instead.
 	return s
 }
 

@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/baggage"
 )
 
-// baggageBytesMax and baggageEntriesMax are the least limits that the W3C standard allows.
+// baggageBytesMax and baggageEntriesMax are the lowest limits that the W3C standard allows.
 const (
 	baggageBytesMax   = 8192 // limits.md: baggageBytes
 	baggageEntriesMax = 64   // limits.md: baggageEntries

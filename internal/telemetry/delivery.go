@@ -26,12 +26,12 @@ type delivery struct {
 	timeout time.Duration
 	// gzip is whether batches are compressed.
 	gzip bool
-	// tls is nil when the system's certificates are all that is needed.
+	// tls is nil if the system's certificates are sufficient.
 	tls *tls.Config
 }
 
-// readDelivery reads how batches are sent to an endpoint. What the user's trust or identity rests on is an error when
-// it cannot be had.
+// readDelivery reads the settings for sending batches to an endpoint. It returns an error if a configured certificate
+// or key cannot be used.
 func readDelivery(endpoint string) (delivery, error) {
 	d := delivery{headers: readHeaders(), timeout: readTimeout()}
 	if u, err := url.Parse(endpoint); err == nil && u.User != nil {
@@ -70,11 +70,11 @@ func readTimeout() time.Duration {
 	return time.Duration(positive(name, exportTimeoutMS)) * time.Millisecond
 }
 
-// tokenChars are what the name of a header is made of.
+// tokenChars are the characters that the name of a header may contain.
 const tokenChars = "!#$%&'*+-.^_`|~0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
-// readHeaders reads the headers: "name=value" with commas between them, the values percent-encoded. One that is
-// malformed is left out; the warning does not show it, because it may be a secret.
+// readHeaders reads the headers, which are comma-separated "name=value" pairs with percent-encoded values. It skips a
+// malformed header with a warning. The warning does not show the header, because it may contain a secret.
 func readHeaders() map[string]string {
 	variable, raw := exporterEnv("HEADERS")
 	headers := map[string]string{}
@@ -132,7 +132,7 @@ func cleanEnv() (restore func()) {
 	}
 }
 
-// readTLS reads the certificates: the collector's authority and our own identity. It returns nil when neither is set.
+// readTLS loads the collector's certificate authority and the client's certificate. It returns nil if neither is set.
 func readTLS(secure bool) (*tls.Config, error) {
 	caName, ca := exporterEnv("CERTIFICATE")
 	certName, cert := exporterEnv("CLIENT_CERTIFICATE")
@@ -165,7 +165,7 @@ func readTLS(secure bool) (*tls.Config, error) {
 	return config, nil
 }
 
-// readAuthority reads the certificates that may vouch for the collector.
+// readAuthority reads the certificates of the authorities that are trusted to sign the collector's certificate.
 func readAuthority(file string) (*x509.CertPool, error) {
 	pem, err := os.ReadFile(file)
 	if err != nil {

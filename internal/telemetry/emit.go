@@ -15,25 +15,25 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// Span is a span that is over, for Emit.
+// Span describes a finished span for Emit.
 type Span struct {
 	Attributes
-	// Op is what the span is about.
+	// Op is the operation that the span measures.
 	Op Op
-	// Traceparent and Tracestate are the W3C form of the parent. Without a valid one the span begins a trace, if the
-	// sampler wants it.
+	// Traceparent and Tracestate are the W3C form of the parent. If there is no valid parent, the span starts a new
+	// trace, subject to the sampler.
 	Traceparent, Tracestate string
 	// Start and End are in nanoseconds of Unix time; an End before Start counts as Start.
 	Start, End int64
-	// ArgsReady is when the task's arguments were all there, in nanoseconds of Unix time; 0 is unknown.
+	// ArgsReady is when all of the task's arguments were available, in nanoseconds of Unix time; 0 means unknown.
 	ArgsReady int64
-	// Err is why what the span is about went wrong; nil when it went well.
+	// Err is the error of the operation, or nil if it succeeded.
 	Err error
 }
 
-// Emit records a span that is over and returns its W3C form, the parent of the next hop. When the span is not recorded,
-// because tracing is off or the parent is not sampled, it returns the parent's instead, so that the chain stays whole.
-// s may be used again at once.
+// Emit records a finished span and returns its W3C form, which is the parent for the next hop. If the span is not
+// recorded, because tracing is off or the parent is not sampled, Emit returns the parent's W3C form instead, so that
+// the trace has no gap. The caller may reuse s at once.
 func (t *Tracer) Emit(s *Span) (traceparent, tracestate string) {
 	if !t.Enabled() {
 		return s.Traceparent, s.Tracestate
@@ -43,17 +43,18 @@ func (t *Tracer) Emit(s *Span) (traceparent, tracestate string) {
 	return traceparent, tracestate
 }
 
-// Pending is a span that has its id, and whose end may still move. The zero value is a span that nobody records.
+// Pending is a span that has its id, and whose end time may still change. The zero value is a span that is not
+// recorded.
 type Pending struct {
 	tracer  *Tracer
 	emitted *emitted
 	sdk     trace.Span // nil unless a sampler had to decide
 }
 
-// Begin is like Emit, but the span is recorded only by the End of the result. Tracing must be on.
+// Begin is like Emit, but the span is recorded only when End is called on the result. Tracing must be on.
 //
-// Where the outcome of sampling is known beforehand, as it is in the node's hot loop, it makes no span of the SDK: it
-// draws an id and leaves the rest to the queue's goroutine.
+// If the sampling decision is known in advance, as it is in the node's hot loop, Begin creates no SDK span. It only
+// generates an id, and leaves the rest to the queue's goroutine.
 func (t *Tracer) Begin(s *Span) (p Pending, traceparent, tracestate string) {
 	parent, ok := parse(s.Traceparent)
 	switch {
@@ -62,7 +63,7 @@ func (t *Tracer) Begin(s *Span) (p Pending, traceparent, tracestate string) {
 	case !t.parentBased:
 		return t.beginSDK(trace.ContextWithRemoteSpanContext(context.Background(), withState(parent, s.Tracestate)), s)
 	case !parent.IsSampled():
-		// The first 55 bytes are the whole of a traceparent, but for what a later version may add.
+		// Keep only the first 55 bytes. Anything after them was added by a later version of the format.
 		return Pending{}, s.Traceparent[:traceparentSize], cut(s.Tracestate)
 	}
 	parent = withState(parent, s.Tracestate)
@@ -75,7 +76,8 @@ func (t *Tracer) Begin(s *Span) (p Pending, traceparent, tracestate string) {
 	return Pending{tracer: t, emitted: e}, format(span), stateOf(span)
 }
 
-// beginSDK starts the span through the provider, ours or the program's own, whose sampler decides.
+// beginSDK starts the span through the tracer provider, which is Mobula's or the program's own. The provider's sampler
+// decides whether the span is recorded.
 func (t *Tracer) beginSDK(ctx context.Context, s *Span) (p Pending, traceparent, tracestate string) {
 	_, span := t.tracer.Start(ctx, s.name(s.Op), trace.WithSpanKind(s.Op.kind()),
 		trace.WithTimestamp(time.Unix(0, s.Start)))
@@ -90,7 +92,7 @@ func (t *Tracer) beginSDK(ctx context.Context, s *Span) (p Pending, traceparent,
 	return p, format(sc), stateOf(sc)
 }
 
-// End records the span. It adds a further wait to the span's End and Queued. It must be called at most once.
+// End records the span, after adding waited to the span's End and Queued. It must be called at most once.
 func (p Pending) End(waited time.Duration) {
 	e := p.emitted
 	if e == nil {
@@ -109,13 +111,13 @@ func (p Pending) End(waited time.Duration) {
 	p.sdk.End(trace.WithTimestamp(e.end()))
 }
 
-// argsReady names the event at which all of a task's arguments were there.
+// argsReady is the name of the event that marks when all of a task's arguments were available.
 const argsReady = "args_ready"
 
 // end returns when the span ended.
 func (s *Span) end() time.Time { return time.Unix(0, max(s.Start, s.End)) }
 
-// newSpanID draws the id of a span, which is never zero.
+// newSpanID returns a random span id, which is never zero.
 func newSpanID() (sid trace.SpanID) {
 	for !sid.IsValid() {
 		binary.NativeEndian.PutUint64(sid[:], rand.Uint64()) //nolint:gosec // an id has to be unlike others, not secret
@@ -123,18 +125,19 @@ func newSpanID() (sid trace.SpanID) {
 	return sid
 }
 
-// emitted is a span of Emit in the queue, on its way to another goroutine: its Err, which the caller may still change,
-// became status and exception.
+// emitted is a span from Emit that is queued for another goroutine. Its Err has been converted to status and exception,
+// because the caller may still change the error.
 type emitted struct {
 	Span
 	status       sdktrace.Status
-	exception    []attribute.KeyValue // of the event; nil when it went well
+	exception    []attribute.KeyValue // the attributes of the exception event; nil without an error
 	parent, span trace.SpanContext
 	own          own
 	resource     *resource.Resource
 }
 
-// snapshot returns the SDK's form of the span. A stub of tracetest is the one public way to make that from its parts.
+// snapshot returns the SDK's form of the span. A tracetest.SpanStub is the only public way to build that form from its
+// parts.
 func (e *emitted) snapshot() sdktrace.ReadOnlySpan {
 	stub := tracetest.SpanStub{
 		Name:                 e.name(e.Op),

@@ -20,11 +20,11 @@ const (
 	protocolHTTPJSON = "http/json"
 )
 
-// queueMaxLimit bounds OTEL_BSP_MAX_QUEUE_SIZE: a million slots are 16 MB before the first span.
+// queueMaxLimit bounds OTEL_BSP_MAX_QUEUE_SIZE, because a million slots take 16 MB even while they are empty.
 const queueMaxLimit = 1 << 20
 
-// settings are what the environment says about traces but for how batches are sent, which is in delivery.
-// OpenTelemetry's SDK reads the sampler, the resource and the limits of spans.
+// settings are the tracing settings from the environment, except those in delivery. OpenTelemetry's SDK itself reads
+// the sampler, the resource and the limits of spans.
 type settings struct {
 	// protocol is one of the constants above.
 	protocol string
@@ -41,8 +41,8 @@ type settings struct {
 // sdkDisabled says whether OpenTelemetry is switched off as a whole.
 func sdkDisabled() bool { return strings.EqualFold(env("OTEL_SDK_DISABLED"), "true") }
 
-// readEnv reads the settings; on is whether traces are wanted. What would leave the user without spans is an error; a
-// bad number is, as OpenTelemetry wants it, a warning and the default.
+// readEnv reads the settings, and reports in on whether tracing is enabled. A setting that would prevent all exports is
+// an error. As OpenTelemetry specifies, an invalid number causes a warning, and its default is used.
 func readEnv() (s settings, on bool, err error) {
 	_, endpoint := exporterEnv("ENDPOINT")
 	switch exporter := env("OTEL_TRACES_EXPORTER"); exporter {
@@ -68,9 +68,9 @@ func readEnv() (s settings, on bool, err error) {
 	return s, true, nil
 }
 
-// readEndpoint returns the protocol and the endpoint, which it makes whole: with a scheme and, for HTTP, with its path.
-// OpenTelemetry's own reading does not know a host and port without a scheme, and lets INSECURE turn an https endpoint
-// into a plain one.
+// readEndpoint returns the protocol and the complete endpoint, with a scheme and, for HTTP, with a path. It replaces
+// OpenTelemetry's own parsing, which does not accept a host and port without a scheme, and which lets INSECURE turn off
+// TLS for an https endpoint.
 func readEndpoint() (protocol, endpoint string, err error) {
 	name, raw := exporterEnv("ENDPOINT")
 	protocolName, protocol := exporterEnv("PROTOCOL")
@@ -122,8 +122,8 @@ func schemeOfBare() string {
 	return "https"
 }
 
-// readParentBased says whether OTEL_TRACES_SAMPLER respects parents; the default does, and so do names that the SDK
-// does not know, for which it takes the default.
+// readParentBased reports whether the sampler in OTEL_TRACES_SAMPLER follows the parent's sampling decision. The
+// default sampler does, and the SDK also uses the default for unknown names.
 func readParentBased() bool {
 	switch strings.ToLower(env("OTEL_TRACES_SAMPLER")) {
 	case "always_on", "always_off", "traceidratio":
@@ -133,8 +133,8 @@ func readParentBased() bool {
 	}
 }
 
-// exporterEnv reads a variable of the OTLP exporter, the one for traces before the general one, and returns which it
-// was.
+// exporterEnv reads a variable of the OTLP exporter, and returns its full name and its value. The variable for traces
+// takes precedence over the general one.
 func exporterEnv(suffix string) (name, value string) {
 	name = "OTEL_EXPORTER_OTLP_TRACES_" + suffix
 	if v := env(name); v != "" {
@@ -144,10 +144,10 @@ func exporterEnv(suffix string) (name, value string) {
 	return name, env(name)
 }
 
-// env reads a variable; OpenTelemetry takes an empty one as not set.
+// env reads a variable. OpenTelemetry treats an empty variable as not set.
 func env(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
-// positive reads a number above zero.
+// positive reads a positive number from a variable. It returns fallback if the variable is not set or is invalid.
 func positive(name string, fallback int) int {
 	raw := env(name)
 	if raw == "" {

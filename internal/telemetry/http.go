@@ -64,8 +64,9 @@ func (c *httpClient) Stop(ctx context.Context) error {
 	return c.Client.Stop(ctx)
 }
 
-// collectorTransport adds what OTLP requires and otlptracehttp leaves out: it uses the endpoint's URL as it is, and it
-// has a request retried if the connection fails. The exporter never sees the query, so its errors cannot show a token.
+// collectorTransport adds two things that OTLP requires and otlptracehttp omits. It uses the endpoint's URL unchanged,
+// and it makes the exporter retry a request whose connection fails. The exporter never sees the query, so its errors
+// cannot show a token.
 type collectorTransport struct {
 	endpoint *url.URL
 	next     http.RoundTripper

@@ -12,11 +12,11 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 )
 
-// queue takes ended spans and exports them in batches. It is OpenTelemetry's batch span processor but for three things:
-// it counts what it drops, its Shutdown leaves no goroutine behind when the collector hangs, and it never wakes a
+// queue collects ended spans and exports them in batches. It differs from OpenTelemetry's batch span processor in three
+// ways. It counts the spans that it drops, its Shutdown leaks no goroutine if the collector hangs, and it never wakes a
 // process that has no spans.
 //
-// One goroutine owns the batch and calls the exporter; all else goes through channels.
+// One goroutine owns the batch and calls the exporter. Other goroutines communicate with it through channels.
 type queue struct {
 	exporter sdktrace.SpanExporter
 	batchMax int
@@ -24,26 +24,26 @@ type queue struct {
 	delay, timeout time.Duration
 
 	spans chan entry
-	// flush carries requests to export all; the answer comes on the channel that is sent, which has room for it.
+	// flush carries requests to export all queued spans. A request is a buffered channel that receives the result.
 	flush chan chan<- error
-	// stop is closed to end the goroutine, which then exports what is left and closes done.
+	// stop is closed to stop the goroutine, which then exports the remaining spans and closes done.
 	stop, done chan struct{}
-	// lastErr is the first failure since stopped was set; the goroutine's own until done is closed.
+	// lastErr is the first failure since stopped was set. Only the goroutine may use it until done is closed.
 	lastErr  error
 	stopOnce sync.Once
 	stopped  atomic.Bool
 
-	// root is the parent of every export; cancel ends the one under way.
+	// root is the parent context of every export. cancel aborts the export in progress.
 	root   context.Context
 	cancel context.CancelFunc
 
 	exported, dropped, failed atomic.Uint64
-	// failing is whether the last export failed; the goroutine's own.
+	// failing is whether the last export failed. Only the goroutine uses it.
 	failing bool
 }
 
-// entry is an ended span in the queue: one of the SDK's, or one of Emit, which becomes the SDK's on the queue's
-// goroutine.
+// entry is an ended span in the queue. It comes either from the SDK or from Emit. The queue's goroutine converts a span
+// from Emit to the SDK's form.
 type entry struct {
 	span    sdktrace.ReadOnlySpan
 	emitted *emitted
@@ -57,7 +57,7 @@ func (e entry) snapshot() sdktrace.ReadOnlySpan {
 	return e.span
 }
 
-// newQueue starts a queue, which owns the exporter from now on. Shutdown ends it.
+// newQueue starts a queue, which takes ownership of the exporter. Shutdown stops the queue.
 func newQueue(exporter sdktrace.SpanExporter, s settings) *queue {
 	root, cancel := context.WithCancel(context.Background())
 	q := &queue{
@@ -79,14 +79,14 @@ func newQueue(exporter sdktrace.SpanExporter, s settings) *queue {
 // OnStart does nothing: only ended spans are of interest.
 func (q *queue) OnStart(context.Context, sdktrace.ReadWriteSpan) {}
 
-// OnEnd takes a span of the SDK.
+// OnEnd queues an ended span of the SDK, if it is sampled.
 func (q *queue) OnEnd(s sdktrace.ReadOnlySpan) {
 	if s.SpanContext().IsSampled() {
 		q.put(entry{span: s})
 	}
 }
 
-// put takes a span, or drops it when there is no room. It never blocks.
+// put queues a span, or drops it if the queue is full or stopped. It never blocks.
 func (q *queue) put(e entry) {
 	if q.stopped.Load() {
 		q.dropped.Add(1)
@@ -117,8 +117,8 @@ func (q *queue) ForceFlush(ctx context.Context) error {
 	}
 }
 
-// Shutdown exports what is queued, gives up when ctx ends, and returns when the goroutine has ended and the exporter is
-// closed.
+// Shutdown exports the queued spans, and gives up when ctx is done. It returns after the goroutine has exited and the
+// exporter is closed.
 func (q *queue) Shutdown(ctx context.Context) error {
 	var err error
 	q.stopOnce.Do(func() {
@@ -126,11 +126,11 @@ func (q *queue) Shutdown(ctx context.Context) error {
 		close(q.stop)
 		giveUp := context.AfterFunc(ctx, q.cancel)
 		<-q.done
-		// Spans that came while stopped was being set.
+		// Count the spans that arrived while stopped was being set.
 		q.dropped.Add(uint64(len(q.spans)))
 		giveUp()
 		q.cancel()
-		// Nothing is being exported, so closing does not wait, and must happen even though ctx may have ended.
+		// The exporter must be closed even if ctx is done. That does not block, because no export is in progress.
 		err = errors.Join(q.lastErr, q.exporter.Shutdown(context.WithoutCancel(ctx)))
 	})
 	return err
@@ -141,7 +141,7 @@ func (q *queue) stats() Stats {
 	return Stats{Exported: q.exported.Load(), Dropped: q.dropped.Load(), Failed: q.failed.Load()}
 }
 
-// run is the goroutine. The timer runs only while a batch is open.
+// run is the queue's goroutine. The timer runs only while the batch has spans.
 func (q *queue) run() {
 	defer close(q.done)
 	timer := time.NewTimer(q.delay)
@@ -176,7 +176,7 @@ func (q *queue) run() {
 	}
 }
 
-// drain exports the batch and what is queued at this moment; spans that come meanwhile do not keep it going.
+// drain exports the batch and the spans that are queued at this moment. It does not wait for spans that arrive later.
 func (q *queue) drain(batch []sdktrace.ReadOnlySpan) error {
 	var first error
 	for n := len(q.spans); ; n-- {
@@ -193,7 +193,7 @@ func (q *queue) drain(batch []sdktrace.ReadOnlySpan) error {
 	}
 }
 
-// export sends one batch and lets go of its spans.
+// export sends one batch, and clears it so that its spans can be freed.
 func (q *queue) export(batch []sdktrace.ReadOnlySpan) error {
 	if len(batch) == 0 {
 		return nil
@@ -214,7 +214,7 @@ func (q *queue) export(batch []sdktrace.ReadOnlySpan) error {
 	}
 	q.failed.Add(lost)
 	q.exported.Add(n - lost)
-	// The text may come from the collector: it is cut and quoted.
+	// The text may come from the collector, so it is truncated and quoted.
 	err = fmt.Errorf("export %d spans: %w: %.300q", lost, errExport, err.Error())
 	if q.stopped.Load() && q.lastErr == nil {
 		q.lastErr = err

@@ -16,22 +16,22 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
-// textMax is the longest text in bytes that a span carries: a function's name, an error's message. A stack may have
-// stackMax.
+// textMax is the maximum length in bytes of a text in a span, such as a function's name or an error's message. stackMax
+// is the limit for a stack.
 const (
 	textMax  = 1024    // limits.md: spanMessage
 	stackMax = 8 << 10 // limits.md: spanStack
 )
 
-// Op is what a span is about; it begins the span's name.
+// Op is the operation that a span measures. It is the first word of the span's name.
 type Op uint8
 
-// The steps of one task, in order. A task that runs again has a further Queue and Run, with their attempt.
+// The steps of one task, in order. Each retry of a task adds a Queue span and a Run span, with the attempt's number.
 const (
 	// Submit is the call in the client, until the node has accepted it.
 	Submit Op = iota + 1
-	// Queue is the wait at a node, from the arrival of the call until a worker begins it or it goes to another node,
-	// where it queues again.
+	// Queue is the wait at a node. It lasts from the arrival of the call until a worker starts the task, or until the
+	// task is sent to another node, where it queues again.
 	Queue
 	// Run is the run of the user's function.
 	Run
@@ -63,8 +63,8 @@ func (o Op) kind() trace.SpanKind {
 	}
 }
 
-// Attributes say what a span is about. They are plain values, turned into OpenTelemetry's only when the span is
-// recorded, so that filling them in costs nothing when tracing is off. Zero fields are left out.
+// Attributes describe a span. They are plain values that are converted to OpenTelemetry's attributes only if the span
+// is recorded, so filling them in costs nothing when tracing is off. Zero fields are left out.
 type Attributes struct {
 	// Function is "import/path.Name" or "import/path.Type.Method"; the span's name has it without the directories.
 	Function string
@@ -76,29 +76,29 @@ type Attributes struct {
 	Actor id.Actor
 	// Worker is the process that runs the task.
 	Worker id.Worker
-	// SentTo is the node to which the task went, for a Queue that no worker ended.
+	// SentTo is the node to which the task was forwarded. It is set in a Queue span that ended for that reason.
 	SentTo id.Node
 	// Attempt is the number of the attempt, from 1.
 	Attempt uint32
-	// Incarnation is the actor's, from 1.
+	// Incarnation is the number of the actor's incarnation, from 1.
 	Incarnation uint32
-	// Name is what the task or actor was named by the caller.
+	// Name is the name that the caller gave to the task or the actor.
 	Name string
 	// CallSite is "file:line" of the call.
 	CallSite string
-	// Queued is how long the task waited for resources, a worker and its turn, for a Queue and a Run.
+	// Queued is how long the task waited for resources, for a worker and for its turn. Queue and Run spans have it.
 	Queued time.Duration
-	// Link is the traceparent of a related span: for a call of an actor's method, that of the actor's creation.
+	// Link is the traceparent of a related span. For a call of an actor's method, that span is the actor's creation.
 	Link string
 }
 
-// Active is a span under way. Its zero value is a span that nobody records.
+// Active is a span in progress. Its zero value is a span that is not recorded.
 type Active struct {
 	span trace.Span
 }
 
-// Start begins a span, the child of the one that ctx carries, and returns a context that carries it. The caller ends it
-// once, on any goroutine.
+// Start begins a child of the span in ctx, and returns a context that carries the new span. The caller must end the
+// span once, on any goroutine.
 func (t *Tracer) Start(ctx context.Context, op Op, a Attributes) (context.Context, Active) {
 	if !t.Enabled() {
 		return ctx, Active{}
@@ -183,7 +183,7 @@ func (a *Attributes) name(op Op) string {
 	return op.String() + " " + text(a.Function[strings.LastIndexByte(path, '/')+1:])
 }
 
-// setError marks a span as failed, and says in an event with what.
+// setError marks a span as failed, and adds an event that describes the error.
 func setError(span trace.Span, err error, options ...trace.EventOption) {
 	if err != nil && span.IsRecording() {
 		span.SetStatus(codes.Error, text(err.Error()))
@@ -191,18 +191,18 @@ func setError(span trace.Span, err error, options ...trace.EventOption) {
 	}
 }
 
-// exceptionEvent is OpenTelemetry's name of the event that tells of an error.
+// exceptionEvent is OpenTelemetry's name for the event that describes an error.
 const exceptionEvent = "exception"
 
-// Exception is an error that knows better than its own type what went wrong and where.
+// Exception is an error that can report the original type and the stack of a failure, in place of its own Go type.
 type Exception interface {
 	error
-	// Exception returns the name of the type of what went wrong, and the stack of the place where it did, empty when
-	// that is not known.
+	// Exception returns the name of the original error's type, and the stack at which it occurred. The stack is empty
+	// if it is unknown.
 	Exception() (name, stack string)
 }
 
-// exception returns the attributes of the event that tells of an error.
+// exception returns the attributes of the event that describes an error.
 func exception(err error) []attribute.KeyValue {
 	name, stack := fmt.Sprintf("%T", err), ""
 	if e, ok := errors.AsType[Exception](err); ok {
@@ -217,8 +217,8 @@ func exception(err error) []attribute.KeyValue {
 	return kvs
 }
 
-// text makes a string fit for a span: one that is not UTF-8 would make the collector refuse the whole batch, and the
-// length of what users write is not ours.
+// text truncates a string for a span, and makes it valid UTF-8. Users' texts can have any length, and invalid UTF-8
+// would make the collector refuse the whole batch.
 func text(s string) string { return cutText(s, textMax) }
 
 func cutText(s string, most int) string {

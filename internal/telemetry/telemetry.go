@@ -1,10 +1,10 @@
-// Package telemetry records the OpenTelemetry spans of Mobula's processes: what a task did in the driver, the node
-// manager and the worker is one trace, with the time that it queued apart from the time that it ran.
+// Package telemetry records the OpenTelemetry spans of Mobula's processes. The steps of a task in the driver, the node
+// manager and the worker form one trace, which shows the task's queueing time separately from its running time.
 //
-// Tracing is off unless the standard OTEL_* variables or the program's own tracer provider turn it on, and costs
-// nothing then: a Tracer that is off is a valid one whose methods return at once and allocate nothing. A nil *Tracer is
-// off, too. When tracing is on, no caller ever waits for the collector: spans go into a bounded queue, and what does
-// not fit is counted and dropped.
+// Tracing is off unless the standard OTEL_* variables or the program's own tracer provider turn it on. While it is off,
+// it costs nothing: the Tracer is valid, and its methods return at once without allocating. A nil *Tracer is off too.
+// While tracing is on, no caller ever waits for the collector. Spans go into a bounded queue, and those that do not fit
+// are counted and dropped.
 //
 // docs/clusters/tracing.md states the spans and their attributes.
 package telemetry
@@ -30,11 +30,11 @@ import (
 // scope names Mobula as the library that makes the spans.
 const scope = "github.com/mobula-dev/mobula"
 
-// closeTimeout bounds Close when its context has no deadline: a program that ends does not wait longer for a dead
+// closeTimeout bounds Close if its context has no deadline. An exiting program waits at most this long for a dead
 // collector.
 const closeTimeout = 5 * time.Second
 
-// Config says who traces. The zero value is valid.
+// Config describes the process that records spans. The zero value is valid.
 type Config struct {
 	// Service is the service.name of the process; OTEL_SERVICE_NAME and OTEL_RESOURCE_ATTRIBUTES override it. Empty is
 	// "mobula".
@@ -43,19 +43,19 @@ type Config struct {
 	Version string
 	// Role tells the processes of one program apart: "driver", "node" or "worker". Empty leaves it out.
 	Role string
-	// NodeID is the node at which the process is; every span carries it. Zero leaves it out.
+	// NodeID is the node on which the process runs. Every span carries it, unless it is zero.
 	NodeID id.Node
-	// JobID and WorkerID are the job of a driver or a worker and the worker; every span carries them that has none of
-	// its own. Zero leaves them out.
+	// JobID is the job of a driver or a worker, and WorkerID identifies a worker. They are the defaults for spans that
+	// do not set these ids. A zero id is left out.
 	JobID    id.Job
 	WorkerID id.Worker
-	// UseGlobal makes the program's own tracer provider take the spans when it installed one with
-	// otel.SetTracerProvider before Open, so that its spans and ours are one trace in one place. The OTEL_* variables
-	// are then the program's business.
+	// UseGlobal sends the spans to the program's own tracer provider, if the program has called otel.SetTracerProvider
+	// before Open. The program's spans and Mobula's then form one trace with one destination. In that case, the OTEL_*
+	// variables are left to the program.
 	UseGlobal bool
-	// InstallGlobal makes the provider that Open builds the global one of the process when the program installed none,
-	// so that spans which user code starts with otel.Tracer are exported and are children of ours. For workers, where
-	// the user's main never ran.
+	// InstallGlobal installs the provider that Open builds as the process's global provider, unless the program has
+	// installed one. Spans that user code starts with otel.Tracer are then exported as children of Mobula's spans. It
+	// is meant for workers, in which the user's main function never runs.
 	InstallGlobal bool
 }
 
@@ -63,35 +63,35 @@ type Config struct {
 type Tracer struct {
 	// tracer is nil when tracing is off.
 	tracer trace.Tracer
-	// own is what every span says of the process.
+	// own has the attributes of the process, which are added to every span.
 	own own
 	// parentBased is whether a span whose parent is not sampled is certain not to be sampled either.
 	parentBased bool
-	// queue and provider are ours; nil when spans go to the program's own provider.
+	// queue and provider belong to this Tracer. They are nil if spans go to the program's own provider.
 	queue    *queue
 	provider *provider
 	resource *resource.Resource
-	// foreign is the program's own provider; nil when spans go to ours.
+	// foreign is the program's own provider. It is nil if spans go to Mobula's provider.
 	foreign trace.TracerProvider
 }
 
-// provider is our tracer provider, with a type by which a later Open tells it from the program's own.
+// provider is Mobula's tracer provider. Its distinct type lets a later Open tell it from the program's own provider.
 type provider struct{ *sdktrace.TracerProvider }
 
 // Stats counts spans since Open. They stay zero when the program's own provider takes the spans.
 type Stats struct {
 	// Exported is how many spans the collector accepted.
 	Exported uint64
-	// Dropped is how many were thrown away because the queue was full or closed.
+	// Dropped is how many spans were discarded because the queue was full or closed.
 	Dropped uint64
-	// Failed is how many the collector did not take: those of a batch that failed, and those that it rejected of one
-	// that it took.
+	// Failed is how many spans the collector did not accept. It counts all spans of a failed batch, and the rejected
+	// spans of a partly accepted batch.
 	Failed uint64
 }
 
-// Open starts tracing as the environment says. It connects to nothing: an endpoint that is down is found out later and
-// is never an error of the caller's. The Tracer is not nil even when the error is: tracing is off then, and the error
-// says which variable cannot be honoured.
+// Open starts tracing as the environment specifies. It does not connect to the collector, so an endpoint that is down
+// is detected only later, and never causes an error for the caller. The Tracer is never nil. If Open returns an error,
+// tracing is off, and the error names the variable that cannot be honoured.
 func Open(ctx context.Context, cfg Config) (*Tracer, error) {
 	off := &Tracer{}
 	if sdkDisabled() {
@@ -146,7 +146,7 @@ func (t *Tracer) Stats() Stats {
 	return t.queue.stats()
 }
 
-// Flush exports every span that ended before the call, and waits for it until ctx ends.
+// Flush exports every span that ended before the call. It waits until the export finishes or ctx is done.
 func (t *Tracer) Flush(ctx context.Context) error {
 	switch {
 	case !t.Enabled():
@@ -160,9 +160,9 @@ func (t *Tracer) Flush(ctx context.Context) error {
 	return nil
 }
 
-// Close exports what is queued and ends tracing: later spans are dropped. It returns when ctx ends at the latest, after
-// five seconds if ctx has no deadline, and what was not exported by then is lost; the error says so. The program's own
-// provider is flushed and stays open. Close may be called more than once.
+// Close exports the queued spans and stops tracing, so later spans are dropped. It returns at the latest when ctx is
+// done, or after five seconds if ctx has no deadline. Spans that were not exported by then are lost, and the error says
+// so. The program's own provider is only flushed, and stays open. Close may be called more than once.
 func (t *Tracer) Close(ctx context.Context) error {
 	if !t.Enabled() {
 		return nil
@@ -178,12 +178,12 @@ func (t *Tracer) Close(ctx context.Context) error {
 	if err := t.queue.Shutdown(ctx); err != nil {
 		return fmt.Errorf("close tracing: %w", err)
 	}
-	// The queue, its only processor, has ended: nothing is left to wait for.
+	// The queue is the provider's only processor and has stopped, so this does not block.
 	return t.provider.Shutdown(context.WithoutCancel(ctx))
 }
 
-// installed says whether a global tracer provider is the program's own. OpenTelemetry's placeholder, which is there
-// from the start, can only be told by the package of its type; a test pins that.
+// installed reports whether a global tracer provider is the program's own. OpenTelemetry's initial placeholder can be
+// recognized only by the package of its type. A test checks that this still works.
 func installed(tp trace.TracerProvider) bool {
 	if _, ours := tp.(*provider); ours {
 		return false
@@ -195,7 +195,7 @@ func installed(tp trace.TracerProvider) bool {
 	return !strings.HasPrefix(t.PkgPath(), "go.opentelemetry.io/otel/internal/global")
 }
 
-// newResource describes the process. What the environment says wins.
+// newResource describes the process. Attributes from the environment take precedence.
 func newResource(ctx context.Context, cfg Config) *resource.Resource {
 	service := cfg.Service
 	if service == "" {
@@ -214,13 +214,13 @@ func newResource(ctx context.Context, cfg Config) *resource.Resource {
 	r, err := resource.New(ctx, resource.WithTelemetrySDK(), resource.WithHost(), resource.WithAttributes(attrs...),
 		resource.WithFromEnv())
 	if err != nil {
-		// A host without a name, or a malformed pair in the environment: the rest of the resource is good.
+		// The host has no name, or the environment has a malformed pair. The rest of the resource is still usable.
 		otel.Handle(fmt.Errorf("describe the process for tracing: %w", err))
 	}
 	return r
 }
 
-// own is what every span says of its process; what is zero is left out.
+// own has the attributes of the process, which are added to every span. Zero fields are left out.
 type own struct {
 	node   string // the node's id as an attribute value
 	job    id.Job

@@ -10,14 +10,13 @@ import (
 // traceparentSize is the length of a W3C traceparent of version 00: 2 + 1 + 32 + 1 + 16 + 1 + 2.
 const traceparentSize = 55
 
-// tracestateMax is the longest W3C tracestate in bytes that is passed on, the least that the standard asks for; longer
-// ones are left out.
+// tracestateMax is the length in bytes of the longest W3C tracestate that is propagated. It is the lowest limit that
+// the standard allows. A longer tracestate is left out.
 const tracestateMax = 512 // limits.md: tracestate
 
-// Inject returns the W3C form of the span that ctx carries, for the far side of a call. Both strings are empty, and
-// nothing is allocated, when ctx carries none. A span that is not sampled is passed on as such, so that the far side
-// does not begin a trace of its own. Inject does not depend on whether this process traces: it passes on what it was
-// given.
+// Inject returns the W3C form of the span in ctx, for the receiver of a call. If ctx has no span, both strings are
+// empty, and nothing is allocated. An unsampled span is propagated as unsampled, so that the receiver does not start
+// its own trace. Inject propagates the span even if tracing is off in this process.
 func Inject(ctx context.Context) (traceparent, tracestate string) {
 	sc := trace.SpanContextFromContext(ctx)
 	if !sc.IsValid() {
@@ -36,7 +35,7 @@ func Extract(ctx context.Context, traceparent, tracestate string) context.Contex
 	return trace.ContextWithRemoteSpanContext(ctx, withState(sc, tracestate))
 }
 
-// parse reads a traceparent without allocating. It takes what OpenTelemetry's own propagator takes.
+// parse reads a traceparent without allocating. It accepts the same input as OpenTelemetry's own propagator.
 func parse(s string) (trace.SpanContext, bool) {
 	if len(s) < traceparentSize || s[2] != '-' || s[35] != '-' || s[52] != '-' {
 		return trace.SpanContext{}, false
@@ -80,7 +79,7 @@ func withState(sc trace.SpanContext, tracestate string) trace.SpanContext {
 	}
 	state, err := trace.ParseTraceState(tracestate)
 	if err != nil {
-		// The standard wants the traceparent kept when the tracestate is bad.
+		// The standard requires keeping the traceparent if the tracestate is invalid.
 		return sc
 	}
 	return sc.WithTraceState(state)
@@ -106,7 +105,7 @@ func unhex(dst []byte, s string) bool {
 	return true
 }
 
-// nibble returns the value of a hexadecimal digit, above 15 for anything else.
+// nibble returns the value of a lower-case hexadecimal digit. For any other byte, the result is above 15.
 func nibble(c byte) byte {
 	switch {
 	case '0' <= c && c <= '9':

@@ -1,4 +1,5 @@
-// Package textfile decodes the small text files that users write, also as editors and shells on Windows save them.
+// Package textfile decodes the small text files that users write, including those saved by editors and shells on
+// Windows.
 package textfile
 
 import (

@@ -7,10 +7,10 @@ import (
 	"sync"
 )
 
-// Queue is put beneath TLS: tls.Server(tlsbatch.Beneath(nc), config). Until Hold it is the connection that it was
-// given.
+// Queue is the connection beneath TLS, as in tls.Server(tlsbatch.Beneath(nc), config). Before Hold, writes go directly
+// to the underlying connection.
 type Queue struct {
-	net.Conn // where records go, in the end
+	net.Conn // the underlying connection, to which the records are finally sent
 
 	read func([]byte) (int, error) // see ReadWith
 
@@ -22,7 +22,7 @@ type Queue struct {
 // Beneath returns a connection to put beneath TLS.
 func Beneath(nc net.Conn) *Queue { return &Queue{Conn: nc} }
 
-// Of returns the Queue beneath a connection of TLS, or nil.
+// Of returns the Queue beneath a TLS connection, or nil.
 func Of(nc net.Conn) *Queue {
 	if t, ok := nc.(interface{ NetConn() net.Conn }); ok {
 		q, _ := t.NetConn().(*Queue)
@@ -31,16 +31,16 @@ func Of(nc net.Conn) *Queue {
 	return nil
 }
 
-// Hold has the queue keep all records from now on, until Take. It comes after the handshake, and before anything is
-// written.
+// Hold makes the queue buffer all later records, which Take then returns. Call it after the handshake, and before any
+// data is written.
 func (q *Queue) Hold() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.holding = true
 }
 
-// Take returns the records that have been written since the last time, which the caller must send in this order, to
-// Conn; next is room for those that follow. There may be some of TLS itself among them.
+// Take returns the records that have been written since the previous call. They may include TLS's own control records.
+// The caller must send them to Conn in this order. The queue reuses next as the buffer for later records.
 func (q *Queue) Take(next []byte) []byte {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -38,8 +38,8 @@ func (c *Conn) AwaitWritten() {
 }
 
 // ExplainOverflow is for a connection to a driver. When the backlog reaches its limit, the connection drops the backlog
-// and all later frames. It fails only once the driver has read on to a Goodbye that says why. Otherwise the driver
-// would conclude that its node has died.
+// and all later frames, and sends a Goodbye with the reason. It fails only after the driver has read enough for that
+// Goodbye to be written. Without the Goodbye, the driver would conclude that its node has died.
 func (c *Conn) ExplainOverflow() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,39 +16,39 @@ import (
 	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
-// Conn is one end of a session. Send and the flushing methods may be called from any goroutine; Fill, Next and TakeFile
-// belong to one reading goroutine.
+// Conn is one end of a session. Send and the flushing methods may be called from any goroutine. Only one goroutine, the
+// reader, may call Fill, Next and TakeFile.
 //
-// Sending only appends to a buffer. The bytes leave by whichever comes first: Flush (the caller writes), TryFlush (the
-// caller writes what the socket takes at once), or Kick (the connection's own goroutine writes). Whatever is pending
-// goes out in one write.
+// Sending only appends to a buffer. The next call of Flush, TryFlush or Kick writes the buffer. With Flush, the caller
+// writes all of it. With TryFlush, the caller writes as much as the socket accepts without blocking. With Kick, the
+// connection's own goroutine writes it. All pending frames go out in one write.
 type Conn struct {
 	nc     net.Conn
-	socket net.Conn        // beneath nc, if that is TLS; else nc
-	sealed *tlsbatch.Queue // what TLS makes of what is written to nc; nil without TLS
-	raw    syscall.RawConn // of socket; nil when it has none
-	try    tryWriter       // nc, if that is a channel; without raw and try, TryFlush kicks
+	socket net.Conn        // the socket beneath nc if nc uses TLS, and otherwise nc
+	sealed *tlsbatch.Queue // collects the TLS records of the writes to nc; nil without TLS
+	raw    syscall.RawConn // the raw form of socket; nil if it has none
+	try    tryWriter       // nc, if nc is a channel; if raw and try are nil, TryFlush calls Kick
 
 	rawSyscalls bool // see UseRawSyscalls
 
 	mu       sync.Mutex // guards the fields below; taken after writeMu
 	out      []byte     // frames that wait
-	outFiles []sendFile // descriptors beside frames in out, by offset
+	outFiles []sendFile // descriptors to send with frames in out, by offset
 	after    []func()   // called when out has been written
 	err      error      // first fatal error
 	outMax   int
 	explains bool // see ExplainOverflow
 	readsOn  bool // see ReadAfterHangUp
 
-	writeMu sync.Mutex // held by whoever writes
+	writeMu sync.Mutex // held by the goroutine that is writing
 	tail    []byte     // taken from out and not yet written; guarded by writeMu
-	files   []sendFile // descriptors beside frames in tail, by offset; guarded by writeMu
+	files   []sendFile // descriptors to send with frames in tail, by offset; guarded by writeMu
 	written []func()   // called when tail has been written; guarded by writeMu
 	spare   []byte     // buffer to swap in; guarded by writeMu
-	cipher  []byte     // likewise for sealed
+	cipher  []byte     // the spare buffer for sealed; guarded by writeMu
 
 	kick   chan struct{}
-	kicked atomic.Bool // a kick is pending: saves the channel operation
+	kicked atomic.Bool // set while a kick is pending, to avoid a channel operation
 	done   chan struct{}
 	ended  chan struct{}
 
@@ -68,8 +68,8 @@ type sendFile struct {
 // DefaultOutMax is how many bytes may wait for a peer that does not read.
 const DefaultOutMax = 256 << 20
 
-// NewConn wraps a connected stream socket, or TLS on one after the handshake, and takes it over. outMax is how many
-// bytes may wait to be written before the connection is cut with ErrSlowPeer; 0 is DefaultOutMax.
+// NewConn takes ownership of a connected stream socket, or of a TLS connection after its handshake. If more than outMax
+// bytes wait to be written, the connection fails with ErrSlowPeer. An outMax of 0 means DefaultOutMax.
 func NewConn(nc net.Conn, outMax int) *Conn {
 	if outMax == 0 {
 		outMax = DefaultOutMax
@@ -98,8 +98,8 @@ func NewConn(nc net.Conn, outMax int) *Conn {
 // Send appends a frame. It fails when the frame is too large or the connection has failed.
 func (c *Conn) Send(kind mobulav1.FrameKind, m Message) error { return c.send(kind, m, nil, nil) }
 
-// SendFile appends a frame with a descriptor beside it. It takes the file over, also when it fails: it is closed when
-// it was written or the connection has ended.
+// SendFile appends a frame that carries a descriptor. It takes ownership of the file, even if it fails. The file is
+// closed after it has been sent, or when the connection closes.
 func (c *Conn) SendFile(kind mobulav1.FrameKind, m Message, f *os.File) error {
 	err := c.send(kind, m, f, nil)
 	if err != nil {
@@ -108,13 +108,14 @@ func (c *Conn) SendFile(kind mobulav1.FrameKind, m Message, f *os.File) error {
 	return err
 }
 
-// SendThen is Send, and has f called once the frame has been written to the socket, by whoever writes it; never, when
-// the connection fails before. f must not block, nor call methods of the connection.
+// SendThen is like Send, but also calls f after the frame has been written to the socket. f runs on the goroutine that
+// wrote the frame, and is never called if the connection fails first. f must not block or call methods of the
+// connection.
 func (c *Conn) SendThen(kind mobulav1.FrameKind, m Message, f func()) error {
 	return c.send(kind, m, nil, f)
 }
 
-// closeFile closes a descriptor that was only passed on: nothing can be lost.
+// closeFile closes a descriptor that was only passed on. It ignores the error, because no data can be lost.
 func closeFile(f *os.File) { _ = f.Close() }
 
 func (c *Conn) send(kind mobulav1.FrameKind, m Message, f *os.File, after func()) error {
@@ -182,7 +183,7 @@ func (c *Conn) TryFlush() {
 			c.Kick()
 			return
 		}
-		// Whoever appended while we held writeMu found it taken and left the bytes to us.
+		// A goroutine that appended a frame meanwhile could not lock writeMu, so this call must write its frame.
 		if !c.more() {
 			return
 		}
@@ -224,7 +225,7 @@ func (c *Conn) take() bool {
 	return c.swap()
 }
 
-// reuse returns a buffer that was written, to be filled again, unless it is a large one: then it returns the other.
+// reuse returns the written buffer, emptied for reuse. If that buffer is large or has no capacity, it returns other.
 func reuse(written, other []byte) []byte {
 	if cap(written) > 0 && cap(written) <= MaxPayload {
 		return written[:0]
@@ -232,7 +233,7 @@ func reuse(written, other []byte) []byte {
 	return other
 }
 
-// seal makes records of TLS of what is in tail. It needs writeMu.
+// seal replaces the content of tail with its encrypted TLS records. It needs writeMu.
 func (c *Conn) seal() bool {
 	plain := c.tail
 	_, err := c.nc.Write(plain)
@@ -283,7 +284,7 @@ func (c *Conn) writeAll() error {
 func (c *Conn) writeSome() (full bool) {
 	for c.take() {
 		if len(c.files) > 0 {
-			return true // descriptors are rare: the goroutine sends them
+			return true // Descriptors are rare, so the connection's goroutine sends them.
 		}
 		var n int
 		var err, werr error
@@ -314,7 +315,8 @@ func (c *Conn) writeSome() (full bool) {
 	return false
 }
 
-// writeFiles writes up to the end of the first frame range that carries a descriptor.
+// writeFiles writes once, up to the next frame that carries a descriptor. If tail begins with such a frame, writeFiles
+// sends that descriptor too, and stops before the following one.
 func (c *Conn) writeFiles() (int, error) {
 	first := c.files[0]
 	if first.offset > 0 {
@@ -366,7 +368,7 @@ func (c *Conn) failLocked(err error) {
 	c.stopWritingLocked(err)
 	if open {
 		c.readsOn = false
-		_ = c.nc.Close() // the connection is given up; its error is c.err
+		_ = c.nc.Close() // The connection has already failed, and c.err has the reason.
 	}
 }
 
@@ -410,7 +412,7 @@ func (c *Conn) Err() error {
 	return c.err
 }
 
-// Close gives the connection up and waits for its goroutine. What is still pending is lost: Flush first.
+// Close closes the connection and waits for its goroutine. Pending frames are lost, so call Flush first.
 func (c *Conn) Close() error {
 	c.Fail(ErrClosed)
 	<-c.ended

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileReader reads bytes and the descriptors beside them, without allocating when there are none.
+// fileReader reads bytes and the descriptors that arrive with them. It does not allocate if there are no descriptors.
 type fileReader struct {
 	oob    [256]byte
 	streak int // how many reads in a row have found data, up to rawStreakMax
@@ -78,7 +78,7 @@ func (c *Conn) AwaitsInput() bool {
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 		empty = n == 0 && err == nil
 	})
-	// In this order, because the reader clears the flag before it empties the socket.
+	// The flag must be read after the poll, because the reader clears it before it empties the socket.
 	return err == nil && empty && c.reader.waiting.Load()
 }
 

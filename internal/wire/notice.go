@@ -13,8 +13,8 @@ import (
 // lines are not shown to users.
 const SourceMark = "\x1e\x1emobula-source "
 
-// NoticeText is a notice as people read it: each line with where it comes from. A JSON object gets no such prefix, so
-// that programs can read it.
+// NoticeText formats a notice for people, with each line prefixed by its source. A line that is a JSON object gets no
+// prefix, so that programs can parse it.
 func NoticeText(n *mobulav1.Notice) string {
 	prefix := "mobula: "
 	if n.GetKind() != mobulav1.Notice_KIND_WARNING {

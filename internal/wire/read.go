@@ -39,7 +39,7 @@ func (c *Conn) Fill() error {
 // that the peer wrote has then been read. Only the goroutine that reads may call it.
 func (c *Conn) ReadToEnd() bool { return c.atEnd }
 
-// readError fails the connection; an error that the other side of it caused earlier has precedence.
+// readError fails the connection and returns its first error, which may be an earlier error of the writing side.
 func (c *Conn) readError(err error) error {
 	if errors.Is(err, io.EOF) && len(c.in) > c.inAt {
 		err = &ProtocolError{Reason: fmt.Sprintf("connection ended inside a frame, %d bytes into it", len(c.in)-c.inAt)}
@@ -48,7 +48,7 @@ func (c *Conn) readError(err error) error {
 	return c.Err()
 }
 
-// makeRoom moves the unread part to the front and sees to it that the frame that has begun fits.
+// makeRoom moves the unread bytes to the front of the buffer, and ensures that the incomplete frame will fit.
 func (c *Conn) makeRoom() {
 	unread := c.in[c.inAt:]
 	need := readBuffer
@@ -63,7 +63,7 @@ func (c *Conn) makeRoom() {
 		copy(bigger, unread)
 		c.in = bigger
 	case len(unread) == 0 && cap(c.in) > 4*readBuffer:
-		c.in = make([]byte, 0, readBuffer) // a large frame is gone: so is its buffer
+		c.in = make([]byte, 0, readBuffer) // The large frame has been handled, so release its buffer.
 	default:
 		copy(c.in[:cap(c.in)], unread)
 		c.in = c.in[:len(unread)]
@@ -116,10 +116,10 @@ func (c *Conn) TakeFile() (*os.File, error) {
 	return f, nil
 }
 
-// DropFiles closes descriptors that nobody took; the reading goroutine calls it when it ends.
+// DropFiles closes the received descriptors that were not taken. The reading goroutine calls it before it exits.
 func (c *Conn) DropFiles() {
 	for _, f := range c.received {
-		_ = f.Close() // nobody wants it
+		_ = f.Close() // The descriptor was never used.
 	}
 	c.received = nil
 }

@@ -4,7 +4,8 @@ package wire
 
 import "errors"
 
-// hasRawSyscalls is false under the race detector too, which learns from the ordinary system calls what they access.
+// hasRawSyscalls is also false under the race detector, which relies on the ordinary system calls to report the memory
+// that they access.
 const hasRawSyscalls = false
 
 func rawWrite(uintptr, []byte) (int, error) { return 0, errors.ErrUnsupported }

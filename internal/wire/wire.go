@@ -1,6 +1,6 @@
-// Package wire carries the frames of the session protocol over a stream socket: length-prefixed protobuf messages,
-// coalesced into few writes, with file descriptors beside them on Unix sockets. docs/internals/protocol/README.md
-// states the format.
+// Package wire carries the frames of the session protocol over a stream socket. Frames are length-prefixed protobuf
+// messages, and are coalesced into few writes. On a Unix socket, a frame can carry a file descriptor.
+// docs/internals/protocol/README.md specifies the format.
 //
 // A frame is an 8-byte header (payload length uint32, kind uint16, channel uint16, all little-endian) and its payload.
 // The channel is 0, except on a connection between two nodes.
@@ -27,7 +27,8 @@ const (
 var (
 	// ErrFrameTooLarge means that a payload is longer than MaxPayload: nothing was sent.
 	ErrFrameTooLarge = errors.New("frame exceeds 1 MiB")
-	// ErrSlowPeer means that the peer does not read: what waits for it reached the limit and the connection was cut.
+	// ErrSlowPeer means that the connection was closed because the peer does not read, and the backlog reached its
+	// limit.
 	ErrSlowPeer = errors.New("the connection was closed because too many frames were waiting for the peer to read them")
 	// ErrClosed means that this side closed the connection.
 	ErrClosed = errors.New("connection closed")

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 )
 
-// Usable reports whether a process can enter a directory, and the directory is not that of a node. There, a write to a
-// relative path could destroy the node's token or its logs.
+// Usable reports whether a process can enter a directory, and the directory is not a node's directory. In a node's
+// directory, a write to a relative path could destroy the node's token or its logs.
 func Usable(dir string) bool {
-	if _, err := os.Stat(dir + "/."); dir == "" || err != nil { // The dot needs the permission to enter.
+	if _, err := os.Stat(dir + "/."); dir == "" || err != nil { // Resolving "/." needs the permission to enter.
 		return false
 	}
 	info, err := os.Lstat(filepath.Join(dir, "node.sock"))

@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Read returns the mapping in a file. Dates and keys stay the text that they are in the file, because JSON has no other
-// form for them.
+// Read returns the mapping in a file. Dates and keys are kept as strings, exactly as they are written, because JSON has
+// no other form for them.
 func Read(path string) (map[string]any, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -53,7 +53,7 @@ func parse(text []byte) (map[string]any, error) {
 	}
 }
 
-// keepText makes dates and keys strings.
+// keepText tags dates and keys as strings.
 func keepText(n *yaml.Node) {
 	for i, child := range n.Content {
 		isKey := n.Kind == yaml.MappingNode && i%2 == 0

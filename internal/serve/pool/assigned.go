@@ -39,7 +39,7 @@ func (p *Pool[R]) followAssigned() {
 	}
 }
 
-// Held returns the assigned replicas, and those that were assigned and still have requests.
+// Held returns the ids of the assigned replicas, and of formerly assigned replicas that still have requests.
 func (p *Pool[R]) Held() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -25,11 +25,11 @@ type Autoscale struct {
 // scaler averages the load over time and chooses the number of replicas. It integrates the load, because samples would
 // miss requests that are shorter than a tick.
 type scaler struct {
-	load   float64   // since at
-	at     time.Time // of the last observation
-	open   period    // since the last decision
-	past   []period  // those within LookBack, oldest first
-	trend  int       // whether the load asks for more replicas (1), fewer (-1) or as many
+	load   float64   // the load since the time at
+	at     time.Time // the time of the last observation
+	open   period    // the period since the last decision
+	past   []period  // the periods within LookBack, oldest first
+	trend  int       // whether the load needs more replicas (1), fewer (-1) or the same number (0)
 	waited time.Duration
 }
 
@@ -46,7 +46,7 @@ func (s *scaler) observe(now time.Time, load float64) {
 	s.at, s.load = now, load
 }
 
-// mean returns the load of the last lookBack, and forgets what is older.
+// mean returns the mean load over the last lookBack, and discards older periods.
 func (s *scaler) mean(lookBack time.Duration) float64 {
 	var sum period
 	first := len(s.past)
@@ -64,7 +64,7 @@ func (s *scaler) decide(a *Autoscale, now time.Time, replicas int) int {
 	s.observe(now, s.load)
 	s.waited += s.open.length
 	s.past, s.open = append(s.past, s.open), period{}
-	const rounding = 1e-9 // so that a steady load of exactly the target asks for no more
+	const rounding = 1e-9 // keeps a steady load of exactly the target from adding a replica
 	wanted := int(min(max(math.Ceil(s.mean(a.LookBack)/a.Target-rounding), float64(a.Min)), float64(a.Max)))
 	if trend := cmp.Compare(wanted, replicas); trend != s.trend {
 		s.trend, s.waited = trend, 0

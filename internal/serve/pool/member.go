@@ -22,13 +22,13 @@ const (
 // After a failed start, the pool backs off exponentially between these delays.
 const firstPause, longestPause = 25 * time.Millisecond, 10 * time.Second
 
-// surgeShare is the divisor for the number of replicas that an update replaces at a time: a fifth.
+// surgeShare is the divisor for the number of replicas that an update replaces at a time, so it replaces a fifth.
 const surgeShare = 5
 
 // member is a replica from the decision to start it until it has stopped.
 type member[R Replica] struct {
-	id      string // in an assigned pool
-	hash    uint32 // of id, or else of rank
+	id      string // set only in an assigned pool
+	hash    uint32 // the hash of id, or of rank if id is empty
 	version string
 	rank    int
 	cancel  context.CancelFunc // cancels its start or its health watch
@@ -93,7 +93,7 @@ func (p *Pool[R]) followTarget() {
 	p.running = slices.DeleteFunc(slices.Clone(p.members), func(m *member[R]) bool { return m.phase != running })
 }
 
-// keepFirst retires all members but the first n, and returns those.
+// keepFirst retires all members except the first n, and returns the members that it keeps.
 func (p *Pool[R]) keepFirst(members []*member[R], n int) []*member[R] {
 	n = min(n, len(members))
 	for _, m := range members[n:] {

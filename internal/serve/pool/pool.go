@@ -29,8 +29,8 @@ type Place struct {
 	Rank int
 	// Retry says that the previous start failed.
 	Retry bool
-	// Crowded says that the replica waits for resources. The pool then stops a replica of an older version, if it has
-	// one.
+	// Crowded is called when the replica is waiting for resources. The pool then stops a replica of an older version,
+	// if it has one.
 	Crowded func()
 	// SetSilent says whether the replica has stopped answering. A silent replica gets no requests.
 	SetSilent func(silent bool)
@@ -93,8 +93,8 @@ type Pool[R Replica] struct {
 	spec     Spec[R]
 	target   int
 	members  []*member[R]
-	running  []*member[R] // those that take requests, oldest first
-	turn     int          // where the search for the least busy one begins
+	running  []*member[R] // the members that take requests, oldest first
+	turn     int          // the index at which the search for the least busy member begins
 	queue    list.List    // of *waiter[R]
 	ongoing  int
 	external float64 // load that does not pass through this pool
@@ -144,7 +144,8 @@ func (p *Pool[R]) SetExternalLoad(requests float64) {
 	p.loadChanged()
 }
 
-// Close refuses new requests, serves those that wait for as long as Drain, and then drains and stops all replicas.
+// Close refuses new requests, and keeps serving the queued requests for up to Drain. It then drains and stops all
+// replicas.
 func (p *Pool[R]) Close() {
 	p.mu.Lock()
 	p.closed = true
@@ -196,7 +197,7 @@ func (p *Pool[R]) keep() {
 type Counts struct {
 	// Target is the desired number of replicas. Starting, Running and Stopping count the actual replicas.
 	Target, Starting, Running, Stopping int
-	// Ongoing requests are at a replica, Queued ones wait for one.
+	// Ongoing counts the requests that replicas are running. Queued counts the requests that wait for a replica.
 	Ongoing, Queued int
 	// Lost counts the replicas that died or were unhealthy.
 	Lost uint64

@@ -17,14 +17,14 @@ const (
 	Alive Outcome = iota
 	// Died: the replica died, and may have begun the request.
 	Died
-	// Missed: the replica was gone before the request reached it. Another one gets the request.
+	// Missed: the replica was gone before the request reached it. Another replica gets the request.
 	Missed
-	// Skipped: the request was not sent, because the replica is silent. It waits for a replica again.
+	// Skipped: the request was not sent, because the replica is silent. The request waits for a replica again.
 	Skipped
 )
 
-// missesMax bounds how many dead replicas one request finds. All replicas of a machine die together, so it is not
-// small.
+// missesMax limits how often one request is retried after it was not sent. It is large because all replicas of a
+// machine die together.
 const missesMax = 100
 
 // failureGrace is how long requests still wait at a failed pool, so that its owner can roll back to a working version.
@@ -108,8 +108,8 @@ func (p *Pool[R]) release(m *member[R]) {
 	p.loadChanged()
 }
 
-// take assigns a request to the best member with a free slot, if there is one. The caller of this and all later methods
-// holds mu.
+// take assigns a request to the best member with a free slot, if there is one. The caller holds mu, as it does for all
+// methods below.
 func (p *Pool[R]) take(affinity string) *member[R] {
 	n := len(p.running)
 	var best *member[R]
@@ -188,7 +188,8 @@ func (p *Pool[R]) refuseAll(err error) {
 	}
 }
 
-// loadChanged tells the autoscaler. The first replica is started without its delay.
+// loadChanged reports the load to the autoscaler. If the pool has no replica, it starts the first one without the
+// autoscaler's delay.
 func (p *Pool[R]) loadChanged() {
 	if p.spec.Autoscale == nil && !p.spec.Metered {
 		p.scaler.load = 0

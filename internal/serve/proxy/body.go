@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// stride is how many bytes a client must send or take within ClientTimeout.
+// stride is the number of bytes that a client must send or receive within ClientTimeout.
 const stride = 64 << 10
 
-// readBody reads the body of a request. What it returns counts in p.buffered, also beside an error.
+// readBody reads the body of a request. The returned bytes are counted in p.buffered, even if there is an error.
 func (p *Proxy) readBody(w *Response, r *http.Request) (body []byte, err error) {
 	if r.ContentLength == 0 {
-		return []byte{}, nil // which is bytes in every language
+		return []byte{}, nil // Unlike nil, an empty slice arrives as bytes in every language.
 	}
 	refuse := func(status int, text string) ([]byte, error) {
 		w.Header().Set("Connection", "close")
@@ -29,7 +29,7 @@ func (p *Proxy) readBody(w *Response, r *http.Request) (body []byte, err error) 
 	for paced := 0; ; {
 		if len(body) >= paced {
 			paced = len(body) + stride
-			// It fails on a closed connection, as the read does.
+			// This fails only on a closed connection, and then the read fails too.
 			_ = w.control.SetReadDeadline(time.Now().Add(p.config.ClientTimeout))
 		}
 		switch {
@@ -40,14 +40,14 @@ func (p *Proxy) readBody(w *Response, r *http.Request) (body []byte, err error) 
 			return refuse(http.StatusServiceUnavailable,
 				"The request was not run: the server holds too many bytes of requests.")
 		case errors.Is(err, io.EOF):
-			_ = w.control.SetReadDeadline(time.Time{}) // from here on a failed read means that the client has gone
+			_ = w.control.SetReadDeadline(time.Time{}) // From here on, a failed read means that the client has gone.
 			return body, nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return refuse(http.StatusRequestTimeout, "The body arrived too slowly.")
 		case err != nil:
 			return refuse(http.StatusBadRequest, "The body was cut off or is malformed.")
 		}
-		if len(body) == cap(body) { // memory is taken as bytes come, not as they are announced
+		if len(body) == cap(body) { // Allocate memory as bytes arrive, and do not trust the announced length.
 			body = slices.Grow(body, growth(len(body), int(step), r.ContentLength))
 		}
 		var n int
@@ -72,7 +72,7 @@ type Response struct {
 	rw       http.ResponseWriter
 	control  *http.ResponseController
 	config   *Config
-	status   int // 0 until the answer is begun
+	status   int // 0 until the response has started
 	hijacked *hijackedConn
 }
 
@@ -92,7 +92,7 @@ func (w *Response) Write(b []byte) (int, error) {
 		w.WriteHeader(http.StatusOK)
 	}
 	for written := 0; ; {
-		w.pace() // for nothing too: the end of a stream may come long after its last bytes
+		w.pace() // An empty write also renews the deadline, because a stream may end long after its last bytes.
 		n, err := w.rw.Write(b[written:min(written+stride, len(b))])
 		if errors.Is(err, http.ErrBodyNotAllowed) {
 			return len(b), nil
@@ -107,14 +107,14 @@ func (w *Response) Write(b []byte) (int, error) {
 func (w *Response) Flush() error { return w.control.Flush() }
 
 func (w *Response) pace() {
-	// It fails on a closed connection, as the write does.
+	// This fails only on a closed connection, and then the write fails too.
 	_ = w.control.SetWriteDeadline(time.Now().Add(w.config.ClientTimeout))
 }
 
-// text answers with words that no browser takes for markup.
+// text responds with plain text, and tells browsers not to interpret it as markup.
 func (w *Response) text(status int, text string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
-	_, _ = io.WriteString(w, text) // nobody is left to tell
+	_, _ = io.WriteString(w, text) // If this fails, the client is gone.
 }

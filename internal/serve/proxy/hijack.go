@@ -33,11 +33,12 @@ type hijackedConn struct {
 	closed  atomic.Bool
 }
 
-// Write gives the client the timeout for each stride.
+// Write writes b, and gives the client the full timeout for each stride of bytes.
 func (c *hijackedConn) Write(b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
-		_ = c.SetWriteDeadline(time.Now().Add(c.timeout)) // It fails on a closed connection, as the write does.
-		// This comes second, so that the deadline of Close is never replaced unnoticed.
+		// This fails only on a closed connection, and then the write fails too.
+		_ = c.SetWriteDeadline(time.Now().Add(c.timeout))
+		// Check after setting the deadline. Otherwise, that call could silently replace the deadline of Close.
 		if c.closed.Load() {
 			return written, net.ErrClosed
 		}
@@ -48,7 +49,8 @@ func (c *hijackedConn) Write(b []byte) (written int, err error) {
 	return written, err
 }
 
-// Close makes all reads and writes fail, and tells the client that nothing more comes. It leaves the rest to linger.
+// Close makes all reads and writes fail, and closes the writing side of the socket. linger later closes the socket
+// itself.
 func (c *hijackedConn) Close() error {
 	if c.closed.Swap(true) {
 		return nil
@@ -63,7 +65,7 @@ func (c *hijackedConn) Close() error {
 // linger closes the connection once the client has closed its side, or after the timeout. If data arrived at a closed
 // socket, the kernel would reset the connection and drop what the client has not read yet.
 func (c *hijackedConn) linger() {
-	// After any error there is nothing left to do but to close.
+	// Errors are ignored, because the connection is closed in any case.
 	_ = c.Close()
 	_ = c.SetReadDeadline(time.Now().Add(c.timeout))
 	_, _ = io.Copy(io.Discard, c.Conn)

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Observer is told of each request, except those for the proxy's own paths. The request's goroutine calls Begin and
-// then End, so calls for different requests overlap. Neither may block. The context has the values of the one that was
-// passed to Serve, and may be done.
+// Observer is notified of each request, except those for the proxy's own paths. The request's goroutine calls Begin and
+// then End, so calls for different requests overlap. Neither method may block. The context has the values of the
+// context that was passed to Serve, and may be done.
 type Observer interface {
 	Begin(ctx context.Context)
 	End(ctx context.Context, o Outcome)

@@ -1,4 +1,5 @@
-// Package proxy is the HTTP server in front of deployments: routes, limits on what clients may ask, and metrics.
+// Package proxy is the HTTP server in front of deployments. It routes requests, limits their size and duration, and
+// keeps metrics.
 //
 // A request is read whole before its handler sees it, so a slow client never holds a replica while it sends.
 package proxy
@@ -23,18 +24,18 @@ import (
 
 // Config holds the limits of a proxy. Its zero value is usable.
 type Config struct {
-	// RequestTimeout bounds a request from when it is read until it is answered; 0 for no bound. Beyond it the status
-	// is 408.
+	// RequestTimeout limits the time from reading a request to answering it; 0 means no limit. A request that takes
+	// longer gets the status 408.
 	RequestTimeout time.Duration
-	// ClientTimeout is how long a client may take to send its headers, and to send or take each 64 KiB of a body; 0 for
-	// 30 s.
+	// ClientTimeout is how long a client may take to send its headers, and to send or receive each 64 KiB of a body; 0
+	// means 30 s.
 	ClientTimeout time.Duration
 	// KeepAlive is how long an idle connection stays open; 0 for 90 s.
 	KeepAlive time.Duration
-	// MaxBody is the longest body or WebSocket message in bytes; 0 for 100 MiB. Beyond it the status is 413.
+	// MaxBody limits a body or a WebSocket message, in bytes; 0 means 100 MiB. A longer body gets the status 413.
 	MaxBody int64
-	// MaxBuffered is how many bytes the bodies of all requests may take together; 0 for 1 GiB, or twice MaxBody. Beyond
-	// it the status is 503.
+	// MaxBuffered limits the total size of the bodies of all requests, in bytes; 0 means 1 GiB, or twice MaxBody if
+	// that is more. Above the limit, a request gets the status 503.
 	MaxBuffered int64
 	// CertFile and KeyFile name PEM files for HTTPS; empty for plain HTTP.
 	CertFile, KeyFile string
@@ -138,7 +139,7 @@ func (p *Proxy) Serve(ctx context.Context, l net.Listener) error {
 	}
 	grace, stop := context.WithTimeout(base, shutdownGrace)
 	defer stop()
-	_ = server.Shutdown(grace) // what is left then is cut off
+	_ = server.Shutdown(grace) // server.Close below cuts off the requests that remain.
 	if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
 		return errors.Join(err, server.Close())
 	}
@@ -170,7 +171,7 @@ func (p *Proxy) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = handle(found, w, r, body)
 	}
-	if errors.Is(err, pool.ErrClosed) { // the route may have moved on to another deployment meanwhile
+	if errors.Is(err, pool.ErrClosed) { // The route may have moved to another deployment meanwhile.
 		found = p.table.Load().find(r.URL.Path)
 		err = handle(found, w, r, body)
 	}

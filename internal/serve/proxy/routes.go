@@ -14,7 +14,7 @@ type Handler func(w *Response, r *http.Request, body []byte) error
 
 // Route assigns a handler to a path and to the paths below it.
 type Route struct {
-	// Name is what /-/routes shows for it.
+	// Name is the route's name in /-/routes.
 	Name string
 	// Exact excludes the paths below.
 	Exact bool
@@ -33,15 +33,16 @@ type route struct {
 // table is never changed once it is in use.
 type table struct {
 	routes  map[string]*route
-	longest int // of the paths
+	longest int // the length of the longest path
 	pools   map[string]func() pool.Counts
 	// routed is whether this table or an earlier one has a route. The proxy stays ready after its last route is
 	// deleted, as Ray's does.
 	routed bool
 }
 
-// SetRoutes replaces all routes, by their paths, and the deployments that the metrics show, by their names. A path is
-// "/", or begins with a slash and does not end with one. Calls must not overlap.
+// SetRoutes replaces all routes, and the deployments that the metrics show. The keys of routes are paths, and the keys
+// of pools are names of deployments. A path is "/", or begins with a slash and does not end with one. Calls must not
+// overlap.
 func (p *Proxy) SetRoutes(routes map[string]Route, pools map[string]func() pool.Counts) {
 	before := p.table.Load()
 	t := &table{routes: make(map[string]*route, len(routes)), pools: pools, routed: before.routed || len(routes) > 0}
@@ -85,7 +86,7 @@ func (p *Proxy) whyUnhealthy(t *table) string {
 	return ""
 }
 
-// answerItself serves the proxy's own paths, and reports whether this was one.
+// answerItself serves the proxy's own paths, and reports whether it has answered the request.
 func (p *Proxy) answerItself(w *Response, r *http.Request, t *table) bool {
 	if r.URL.Path == "/-/healthz" || r.URL.Path == "/-/routes" {
 		if reason := p.whyUnhealthy(t); reason != "" {
@@ -105,9 +106,9 @@ func (p *Proxy) answerItself(w *Response, r *http.Request, t *table) bool {
 		for path, found := range t.routes {
 			names[path] = found.Name
 		}
-		text, _ := json.Marshal(names) // of strings, which cannot fail
+		text, _ := json.Marshal(names) // Encoding strings cannot fail.
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write(text) // nobody is left to tell
+		_, _ = w.Write(text) // If this fails, the client is gone.
 	case "/-/metrics":
 		if !isFromThisMachine(r) {
 			return false
@@ -119,7 +120,7 @@ func (p *Proxy) answerItself(w *Response, r *http.Request, t *table) bool {
 	return true
 }
 
-// isFromThisMachine reports whether a request comes over loopback, and not through a reverse proxy that says so.
+// isFromThisMachine reports whether a request comes over loopback, and has no header of a reverse proxy.
 func isFromThisMachine(r *http.Request) bool {
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	forwarded := r.Header["Forwarded"] != nil || r.Header["X-Forwarded-For"] != nil || r.Header["X-Real-Ip"] != nil

@@ -63,7 +63,7 @@ func now() Moment {
 // In returns the moment that is d from now.
 func In(d time.Duration) Moment { return now() + Moment(d.Milliseconds()) }
 
-// Left returns how long it is until the moment: 0 or less when it has passed.
+// Left returns the time until the moment. The result is 0 or negative if the moment has passed.
 func (m Moment) Left() time.Duration { return time.Duration(int32(m-now())) * time.Millisecond }
 
 // Record returns the record that adds or removes a process group, or that gives a lease until a Moment.
@@ -116,7 +116,7 @@ func follow(
 			leased, until = true, Moment(value)
 		case op == Notice:
 			notice = readNotice(records, value)
-		case group <= 1: // Signals to these numbers would reach more than a group.
+		case group <= 1: // kill(2) gives these numbers a special meaning, so a signal could reach other processes.
 		case op == Add && len(groups) < groupsMax:
 			groups[group] = true
 		case op == Remove:
