@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// checkDelay fails the test unless got is nominal, less at most one fifth.
+// checkDelay fails the test unless got equals nominal, or is up to one fifth shorter.
 func checkDelay(t *testing.T, got, nominal time.Duration) {
 	t.Helper()
 	if got > nominal || got < nominal-nominal/5 {

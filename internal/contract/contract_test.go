@@ -172,7 +172,7 @@ func TestWhatBreaksCallersOfPython(t *testing.T) {
 	}
 }
 
-// FuzzAnyTwoContractsAreCompared holds what a node relies on: it ends without a panic.
+// FuzzAnyTwoContractsAreCompared checks that a comparison terminates without a panic, which a node relies on.
 func FuzzAnyTwoContractsAreCompared(f *testing.F) {
 	f.Add(shop, strings.ReplaceAll(shop, "int", "<>"))
 	f.Add("f(a [int]) [int]", "f(a ()) ()")

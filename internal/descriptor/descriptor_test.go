@@ -26,7 +26,7 @@ func TestNumbersStayWithTheirFilesWhenTheFilesAreClosedDuringUse(t *testing.T) {
 	files, texts := []*os.File{create(t), create(t)}, []string{"first", "second"}
 	err := UseAll(files, func(fds []int) error {
 		err := errors.Join(files[0].Close(), files[1].Close())
-		create(t) // It would get the first number if that were free.
+		create(t) // This file would reuse the first descriptor number if that number were free.
 		for i, fd := range fds {
 			_, failed := unix.Write(fd, []byte(texts[i]))
 			err = errors.Join(err, failed)

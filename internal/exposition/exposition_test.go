@@ -14,7 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/tests/framework/scrape"
 )
 
-// pieces are joined to random names and values. There are few, so that names often conflict.
+// pieces are joined to form random names and values. There are few pieces, so that names often conflict.
 var pieces = []string{
 	"a", "a", "b", ".", "_", "__", ":", "1", " ", "le", "node", "__name__", "quantile", "exported_", "_sum", "_count",
 	"_bucket", "_total", "\"", "\\", "\n", "\r", "\t", "\x00", "\xff", "ü", "{", "}", ",", "=", "#",

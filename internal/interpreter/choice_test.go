@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// printing returns a Starter for which each interpreter prints its version, and any other is missing.
+// printing returns a Starter for which each interpreter in versions prints its version. Other interpreters are missing.
 func printing(versions map[string]string) Starter {
 	return func(cmd *exec.Cmd) (func() error, error) {
 		version, exists := versions[cmd.Path]

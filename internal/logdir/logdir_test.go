@@ -51,7 +51,7 @@ type written []writtenLine
 
 type writtenLine struct {
 	task, line string
-	size       int // with the mark before it
+	size       int // includes the mark before the line
 }
 
 // size returns the bytes of the last lines, with their marks.
@@ -235,7 +235,7 @@ func TestTheOldestFilesThatNobodyWritesMakeRoom(t *testing.T) {
 	if _, err := d.List("["); err == nil {
 		t.Error("a malformed pattern is accepted")
 	}
-	again, err := Open(d.Path(), Limits{TotalBytes: 2000}) // as after a restart, with less room
+	again, err := Open(d.Path(), Limits{TotalBytes: 2000}) // This simulates a restart with a lower limit.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -323,7 +323,7 @@ func TestAFailedWriteLeavesTheLogUsable(t *testing.T) {
 	if _, err := f.Write([]byte(strings.Repeat("x", 80) + "\n")); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(filepath.Join(d.Path(), "w.out.1"), 0o700); err != nil { // the file cannot become the old one
+	if err := os.Mkdir(filepath.Join(d.Path(), "w.out.1"), 0o700); err != nil { // This makes the rotation fail.
 		t.Fatal(err)
 	}
 	if _, err := f.Write([]byte(strings.Repeat("y", 80) + "\n")); err == nil {
@@ -342,7 +342,7 @@ func TestAFailedWriteLeavesTheLogUsable(t *testing.T) {
 	}
 }
 
-// FuzzRead reads files that hold anything.
+// FuzzRead reads files with arbitrary content.
 func FuzzRead(f *testing.F) {
 	f.Add([]byte("a\n\x1e:task aa f\nb\n"), []byte("\x1e:from 18\nc"), int64(0), "aa", -1)
 	f.Add([]byte("\x1e:from 99999\n"), []byte("\x1e:from 1\n"), int64(-5), "", 3)

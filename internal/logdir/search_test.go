@@ -16,7 +16,7 @@ import (
 
 func anyLog(string) (int64, bool) { return 0, true }
 
-// texts repeats a search until it has no more, and returns the lines and the cursor.
+// texts repeats a search until there are no more results, and returns the lines and the cursor.
 func texts(t rapid.TB, d *Dir, q Search) (lines []string, through int64) {
 	for {
 		found, err := d.Search(context.Background(), q)

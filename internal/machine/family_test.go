@@ -30,7 +30,7 @@ func TestAFamilyHasItsGroupAndItsDescendantsAndCountsSharedPagesOnce(t *testing.
 	addProcess(root, 12, 1, 10, 5, 5)     // an orphan in the group
 	addProcess(root, 13, 11, 13, 7, 7)    // a descendant with its own group
 	addProcess(root, 20, 1, 20, 30, 1)
-	addProcess(root, 30, 31, 30, 1000, 1000) // not asked for
+	addProcess(root, 30, 31, 30, 1000, 1000) // a family that is not measured
 	addProcess(root, 31, 30, 31, 1000, 1000)
 	want := map[int]ProcessUse{
 		10: {CPU: 120 * time.Millisecond, Memory: 122 << 10}, 20: {CPU: 30 * time.Millisecond, Memory: 30 << 10},

@@ -133,7 +133,7 @@ func TestEntriesOfStoppedNodesAreIgnoredAndRemoved(t *testing.T) {
 		publish(t, "192.0.2.1:3", "")
 	stopped.Close()
 	_, _ = killed.socket.Close(), replaced.socket.Close()
-	start(t, replaced.dir) // It may belong to another cluster.
+	start(t, replaced.dir) // The new node may belong to another cluster.
 	wantError(t, Auto, "could not find")
 	running := publish(t, "", "")
 	wantNode(t, Auto, Node{Dir: running.dir})

@@ -92,7 +92,7 @@ func TestSegmentIsMappedOnceAndUntilItsLastView(t *testing.T) {
 	if string(b.Bytes()) != "ello" || a.m.unmapped.Load() {
 		t.Error("a view is gone before its release")
 	}
-	lateView(t, a.m) // found before the drop, begun after it
+	lateView(t, a.m) // The mapping was looked up before the drop, but the view begins after it.
 	must(t, b.Release())
 	lateView(t, a.m)
 	if !a.m.unmapped.Load() {
@@ -104,7 +104,7 @@ func TestSegmentIsMappedOnceAndUntilItsLastView(t *testing.T) {
 	}
 }
 
-// lateView checks that a view that is too late is refused and leaves the count as it was.
+// lateView checks that a view of a dropped segment is refused, and leaves the view count unchanged.
 func lateView(t *testing.T, mp *mapping) {
 	t.Helper()
 	before := mp.views.Load()

@@ -419,6 +419,6 @@ func runWriter(conn *net.UnixConn) error {
 	if err := sendSegment(conn, fmt.Sprintf("%d %d %d", b.Segment, b.Offset, b.Size), s.File()); err != nil {
 		return err
 	}
-	_, err = conn.Read(make([]byte, 1)) // until it is killed
+	_, err = conn.Read(make([]byte, 1)) // This blocks until the process is killed.
 	return err
 }

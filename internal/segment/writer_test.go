@@ -37,7 +37,7 @@ func TestWriterKeepsObjectsApartAndAccountsForThem(t *testing.T) {
 			"put": func(t *rapid.T) {
 				size := rapid.OneOf(rapid.Uint64Range(1, 32<<10), rapid.Uint64Range(1, 300<<10)).Draw(t, "size")
 				if n.room < max(n.shared, size+PageBytes) {
-					return // would wait
+					return // Acquire would block.
 				}
 				b, buf, err := w.Acquire(context.Background(), size)
 				if err != nil {
@@ -199,7 +199,7 @@ func TestEmptySegmentsAreGivenBackBeyondTheBudgetWhenIdleAndWhenAsked(t *testing
 		if count, length, empty := w.Segments(); count != 0 || length != 0 || empty != 0 {
 			t.Fatalf("%d segments of %d bytes are left", count, length)
 		}
-		time.Sleep(time.Minute) // the timer finds nothing
+		time.Sleep(time.Minute) // The idle timer finds no segment to release.
 	})
 }
 
@@ -210,7 +210,7 @@ func TestManyWaitersForSharedSpaceAskOnce(t *testing.T) {
 		w := newTestWriter(t, WriterConfig{}, n)
 		var wg sync.WaitGroup
 		for range 100 {
-			wg.Go(func() { acquire(t, w, 10<<10) }) // 3 pages: 85 in a segment
+			wg.Go(func() { acquire(t, w, 10<<10) }) // Each object takes 3 pages, so 85 fit into a segment.
 		}
 		synctest.Wait()
 		if got := n.requestCount(); got != 1 {
@@ -237,7 +237,7 @@ func TestWaiterIsServedByLocallyFreedSpace(t *testing.T) {
 			n.room = 0
 			n.mu.Unlock()
 			if size <= 100<<10 {
-				acquire(t, w, size) // the segment's other half
+				acquire(t, w, size) // This fills the other half of the segment.
 			}
 			got := make(chan Block)
 			go func() {

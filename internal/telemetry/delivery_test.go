@@ -112,9 +112,9 @@ func TestCertificateThatCannotBeUsedIsAnError(t *testing.T) {
 	}
 }
 
-// identity is a certificate that vouches for itself, for 127.0.0.1, as server and client, and its key.
+// identity is a self-signed certificate for 127.0.0.1, with its key. It is valid for both a server and a client.
 type identity struct {
-	cert, key string // files
+	cert, key string // the paths of the PEM files
 	pair      tls.Certificate
 	pool      *x509.CertPool
 }
@@ -153,7 +153,7 @@ func newIdentity(t *testing.T) identity {
 	return id
 }
 
-// server returns the settings of a server that has the identity and wants it of its clients.
+// server returns the TLS settings of a server that presents the identity, and requires it from its clients.
 func (id identity) server() *tls.Config {
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS12,
@@ -163,7 +163,7 @@ func (id identity) server() *tls.Config {
 	}
 }
 
-// setEnv makes the exporter trust the identity and have it.
+// setEnv makes the exporter trust the identity, and present it as its client certificate.
 func (id identity) setEnv(t *testing.T) {
 	t.Helper()
 	t.Setenv("OTEL_EXPORTER_OTLP_CERTIFICATE", id.cert)

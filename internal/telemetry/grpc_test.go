@@ -52,7 +52,7 @@ func (s *service) Export(
 	return s.response, nil
 }
 
-// serve serves a collector, which ends with the test, and returns its address.
+// serve runs a collector until the test ends, and returns its address.
 func serve(t *testing.T, s *service, network, address string, options ...grpc.ServerOption) string {
 	t.Helper()
 	l, err := net.Listen(network, address)

@@ -175,7 +175,7 @@ func TestExportsJSONOverHTTPSWithBothSidesCertificates(t *testing.T) {
 	}
 }
 
-// unmarshalJSON reads OTLP's JSON by way of protobuf's.
+// unmarshalJSON reads OTLP's JSON by converting it to protobuf's JSON first.
 func unmarshalJSON(b []byte) (*tracepb.TracesData, error) {
 	var tree any
 	decoder := json.NewDecoder(bytes.NewReader(b))

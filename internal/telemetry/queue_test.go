@@ -16,9 +16,9 @@ import (
 
 // exporter is an exporter that a test controls.
 type exporter struct {
-	// export is called for each batch; nil takes all.
+	// export is called for each batch. If it is nil, every batch succeeds.
 	export func(ctx context.Context, n int) error
-	// keep makes it keep the spans for take.
+	// keep makes the exporter store the spans, which take returns.
 	keep bool
 
 	mu     sync.Mutex
@@ -162,8 +162,8 @@ func TestFlushGivesUpWithItsContext(t *testing.T) {
 	})
 }
 
-// TestEverySpanIsCountedOnce checks the counts against what the exporter saw, whatever the sizes and whichever exports
-// fail.
+// TestEverySpanIsCountedOnce compares the queue's counts with the exporter's, for random sizes and random failures of
+// exports.
 func TestEverySpanIsCountedOnce(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -190,10 +190,10 @@ func TestEverySpanIsCountedOnce(t *testing.T) {
 				spans++
 			}
 			if rapid.Bool().Draw(t, "flush") {
-				_ = q.ForceFlush(context.Background()) // may report the failures that the exporter was told to make
+				_ = q.ForceFlush(context.Background()) // This may report the injected failures.
 			}
 		}
-		_ = q.Shutdown(context.Background()) // likewise
+		_ = q.Shutdown(context.Background()) // This may report the injected failures.
 		for _, n := range e.batches() {
 			if n > s.batchMax {
 				t.Fatalf("a batch has %d spans, want at most %d", n, s.batchMax)

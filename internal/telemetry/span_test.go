@@ -32,7 +32,7 @@ func TestNilTracerIsOff(t *testing.T) {
 	}
 }
 
-// TestEmitMakesTheSpanThatTheSDKWouldMake compares the fast way of Emit with the SDK's, which it stands in for.
+// TestEmitMakesTheSpanThatTheSDKWouldMake compares the fast path of Emit with the SDK's path, which it replaces.
 func TestEmitMakesTheSpanThatTheSDKWouldMake(t *testing.T) {
 	t.Parallel()
 	s := settings{parentBased: true, queueMax: 16, batchMax: 16, delay: time.Hour, exportTimeout: time.Minute}
@@ -103,12 +103,12 @@ func plain(s tracetest.SpanStub) []string {
 	}
 }
 
-// call is what every hop of a task fills in.
+// call has the attributes that every hop of a task sets.
 var call = Attributes{
 	Function: "example.com/x/linalg.Multiply", Task: id.Task{1}, Job: id.Job{2}, Attempt: 1, CallSite: "main.go:7",
 }
 
-// off runs all that a task runs of this package when tracing is off.
+// off makes all the calls into this package that one task makes when tracing is off.
 func off(ctx context.Context, tracer *Tracer) {
 	submitCtx, submit := tracer.Start(ctx, Submit, call)
 	traceparent, tracestate := Inject(submitCtx)

@@ -34,12 +34,12 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(0)
 	}
-	// Failures that tests bring about are not for the log.
+	// Keep the failures that tests inject out of the log.
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(error) {}))
 	leakcheck.Main(m)
 }
 
-// waitContext bounds a wait for what has to happen.
+// waitContext returns a context that limits the wait for an expected event.
 func waitContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -47,7 +47,7 @@ func waitContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// clearEnv makes the environment that of a user who set nothing.
+// clearEnv clears all OTEL_* variables.
 func clearEnv(t *testing.T) {
 	t.Helper()
 	for _, kv := range os.Environ() {
@@ -57,7 +57,7 @@ func clearEnv(t *testing.T) {
 	}
 }
 
-// environ returns that environment for a child.
+// environ returns the environment without OTEL_* variables, for a child process.
 func environ() []string {
 	return slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "OTEL_") })
 }
@@ -110,7 +110,8 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 		})
 
 		running := call
-		running.Job, running.Queued, running.Name = id.Job{}, 100*time.Nanosecond, "the one" // the job is the process's
+		// The job defaults to the process's job.
+		running.Job, running.Queued, running.Name = id.Job{}, 100*time.Nanosecond, "the one"
 		runCtx, run := worker.Start(Extract(t.Context(), hop, state), Run, running)
 		if attempt == 1 {
 			run.End(fmt.Errorf("worker was killed: %w", traced{}))
@@ -156,7 +157,7 @@ func TestTaskIsOneTraceAcrossThreeProcesses(t *testing.T) {
 	}
 }
 
-// traced is an error that knows its type and its stack.
+// traced is an error that reports its own type name and stack.
 type traced struct{}
 
 func (traced) Error() string               { return "no luck" }
@@ -309,7 +310,7 @@ func TestSamplerDecidesAtTheRootAndIsRespected(t *testing.T) {
 	if !strings.HasSuffix(root, "-00") {
 		t.Errorf("root that the sampler refused has %q, want one that says so", root)
 	}
-	// A forged parent is as none: the node's own sampler takes the span as a root.
+	// A forged parent is ignored, so the node's own sampler treats the span as a root.
 	on.Emit(&Span{Op: Queue, Traceparent: "00-forged", Start: 1, End: 2})
 	if err := errors.Join(off.Flush(waitContext(t)), on.Flush(waitContext(t))); err != nil {
 		t.Fatal(err)
@@ -339,7 +340,7 @@ func TestDeadCollectorBlocksNobody(t *testing.T) {
 					t.Fatal("span has no traceparent")
 				}
 			}
-			// At most one batch is with the exporter while the queue is full.
+			// The exporter holds at most one batch while the queue is full.
 			if got := tracer.Stats().Dropped; got < emitted-64-16 {
 				t.Errorf("%d spans dropped, want at least %d", got, emitted-64-16)
 			}

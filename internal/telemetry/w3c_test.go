@@ -62,7 +62,7 @@ func FuzzTraceparent(f *testing.F) {
 	f.Add("00-0AF7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", "=")
 	f.Add("", "")
 	f.Fuzz(func(t *testing.T, traceparent, tracestate string) {
-		// The propagator takes a version 00 with a dash at its end, which the standard does not allow.
+		// The propagator accepts version 00 with a trailing dash, which the standard does not allow.
 		if strings.HasPrefix(traceparent, "00-") && len(traceparent) == traceparentSize+1 {
 			return
 		}

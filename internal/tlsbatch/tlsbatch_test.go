@@ -21,7 +21,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 )
 
-// TestRecordsLeaveWhenTheyAreTaken writes more than a record holds, and sends it in pieces of another length.
+// TestRecordsLeaveWhenTheyAreTaken writes more data than fits into one record, and sends the records in pieces whose
+// boundaries differ from those of the records.
 func TestRecordsLeaveWhenTheyAreTaken(t *testing.T) {
 	t.Parallel()
 	ours, theirs := net.Pipe()
@@ -45,7 +46,7 @@ func TestRecordsLeaveWhenTheyAreTaken(t *testing.T) {
 	want := bytes.Repeat([]byte("mobula "), 20_000)
 	var sealed []byte
 	for _, part := range [][]byte{want[:1], want[1:100_000], want[100_000:]} {
-		if _, err := server.Write(part); err != nil { // nobody reads: it would block if anything were sent
+		if _, err := server.Write(part); err != nil { // Nobody reads, so this would block if it sent anything.
 			t.Fatal(err)
 		}
 		sealed = append(sealed, q.Take(nil)...)
@@ -116,7 +117,7 @@ func TestFramesCrossTLSWithRawSyscalls(t *testing.T) {
 	}
 }
 
-// selfSigned returns the configuration of a server that nobody trusts.
+// selfSigned returns the configuration of a server with a self-signed certificate.
 func selfSigned(t *testing.T) *tls.Config {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

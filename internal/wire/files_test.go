@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// fullSocket fails with its errors in turn, as a socket of macOS does that has no room for descriptors.
+// fullSocket returns its errors in turn, like a socket on macOS that has no room for descriptors.
 type fullSocket struct{ errs []error }
 
 func (s *fullSocket) WriteMsgUnix(b, oob []byte, _ *net.UnixAddr) (n, oobn int, err error) {

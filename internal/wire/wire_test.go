@@ -76,7 +76,7 @@ func TestFramesArriveWholeAndInOrderHoweverTheyAreFlushed(t *testing.T) {
 	go func() {
 		done <- func() error {
 			for i := range frames {
-				// Lengths from empty to several read buffers.
+				// The lengths range from a few bytes to almost a whole read buffer.
 				reason := fmt.Sprintf("%d %s", i, bytes.Repeat([]byte{'x'}, i*i%60_000))
 				if err := a.Send(kind, goodbye(reason)); err != nil {
 					return err
@@ -262,8 +262,8 @@ func TestEndBetweenFramesIsEOF(t *testing.T) {
 	}
 }
 
-// FuzzReader feeds arbitrary bytes, in arbitrary pieces, to the reader: it never panics and hands out only what was
-// framed.
+// FuzzReader feeds arbitrary bytes, in arbitrary pieces, to the reader. The reader must never panic, and must return
+// only payloads that were sent.
 func FuzzReader(f *testing.F) {
 	frame, err := appendFrame(nil, kind, goodbye("hi"), goodbye("hi").SizeVT())
 	if err != nil {
@@ -341,8 +341,8 @@ func socketPair() (net.Conn, net.Conn, error) {
 	return a, b, err
 }
 
-// What is to happen after a frame happens when the kernel has all of it, however it got there, once, and never when the
-// connection fails before.
+// The callback runs once, after the whole frame has been written, whichever method wrote it. It never runs if the
+// connection fails first.
 func TestSendThenCallsOnceTheFrameIsWritten(t *testing.T) {
 	t.Parallel()
 	for name, flush := range map[string]func(*Conn){

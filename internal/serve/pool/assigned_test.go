@@ -80,7 +80,7 @@ func openAssigned(t *testing.T, ids ...string) (*Pool[assignedReplica], map[stri
 	return p, setSilent
 }
 
-// test_the_scores_are_those_of_the_proxy has the same choices for Python's handles.
+// The Python test test_the_scores_are_those_of_the_proxy expects the same choices from Python's handles.
 func TestAKeyMovesOnlyWithItsOwnReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

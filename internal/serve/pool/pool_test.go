@@ -14,7 +14,7 @@ import (
 
 var errBroken = errors.New("broken")
 
-// machine has room for so many replicas, each of which takes a second to start.
+// machine has room for a limited number of replicas, each of which takes a second to start.
 type machine struct {
 	t    *testing.T
 	room chan struct{}
@@ -82,7 +82,7 @@ func (m *machine) expect(got, want error) {
 	}
 }
 
-// ask makes a request that takes so long, and expects that error.
+// ask makes a request that runs for the given length of time, and expects the error want.
 func (m *machine) ask(p *Pool[*fake], length time.Duration, want error) (at *fake) {
 	m.t.Helper()
 	m.expect(p.Do(m.t.Context(), "", func(f *fake) (Outcome, error) {
@@ -99,7 +99,7 @@ func (m *machine) ask(p *Pool[*fake], length time.Duration, want error) (at *fak
 	return at
 }
 
-// load keeps so many requests under way until what it returns is called.
+// load keeps the given number of requests in flight until stop is called.
 func (m *machine) load(p *Pool[*fake], requests int) (stop func()) {
 	var done atomic.Bool
 	var clients sync.WaitGroup
@@ -244,7 +244,7 @@ func TestReplicasFollowTheLoadAfterTheirDelays(t *testing.T) {
 		stop()
 		after(58*time.Second, 5)
 		after(4*time.Second, 1)
-		for range 10 { // far shorter than a tick
+		for range 10 { // Each request is far shorter than a tick.
 			m.ask(p, time.Millisecond, nil)
 			after(3*time.Second, 1)
 		}

@@ -12,7 +12,7 @@ import (
 
 func TestHTTPS(t *testing.T) {
 	t.Parallel()
-	lender := httptest.NewTLSServer(nil) // of a certificate, and of a client that trusts it
+	lender := httptest.NewTLSServer(nil) // This server provides a certificate, and a client that trusts it.
 	defer lender.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(lender.TLS.Certificates[0].PrivateKey)
 	if err != nil {

@@ -56,12 +56,12 @@ func send(t *testing.T, address, text string) *net.TCPConn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_, _ = io.WriteString(conn, text) // the server may answer before it has read all
+	_, _ = io.WriteString(conn, text) // The server may answer before it has read the whole request.
 	tcp, _ := conn.(*net.TCPConn)
 	return tcp
 }
 
-// answer reads the status and the body, or says what went wrong.
+// answer returns the status and the body of a response, or a description of the failure.
 func answer(conn net.Conn) string {
 	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
