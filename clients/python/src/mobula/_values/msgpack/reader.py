@@ -255,7 +255,7 @@ class Reader:
 
     def ext_integer(self, payload: bytes) -> object:
         if not payload:
-            self.malformed("an forms.integer without bytes")
+            self.malformed("an integer without bytes")
         return int.from_bytes(payload, "little", signed=True)
 
     def ext_complex(self, payload: bytes) -> object:
@@ -290,7 +290,7 @@ class Reader:
 
     def ext_duration(self, payload: bytes) -> object:
         if len(payload) != 8:
-            self.malformed(f"a forms.duration of {len(payload)} bytes")
+            self.malformed(f"a duration of {len(payload)} bytes")
         microseconds, rest = divmod(int.from_bytes(payload, "little", signed=True), 1000)
         t = datetime.timedelta(microseconds=microseconds)
         return forms.nano_duration(t.days, t.seconds, t.microseconds, rest) if rest else t
