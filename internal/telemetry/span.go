@@ -133,7 +133,7 @@ func (t *Tracer) describe(span trace.Span, a *Attributes) {
 	}
 }
 
-// keyValues returns OpenTelemetry's form of the attributes, with those of the process; docs/clusters/tracing.md lists
+// keyValues returns OpenTelemetry's form of the attributes, with those of the process; docs/reference/spans.md lists
 // them.
 func (a *Attributes) keyValues(own *own) []attribute.KeyValue {
 	kvs := make([]attribute.KeyValue, 0, 14)

@@ -6,7 +6,7 @@
 // While tracing is on, no caller ever waits for the collector. Spans go into a bounded queue, and those that do not fit
 // are counted and dropped.
 //
-// docs/clusters/tracing.md states the spans and their attributes.
+// docs/reference/spans.md states the spans and their attributes.
 package telemetry
 
 import (
