@@ -1,6 +1,11 @@
 """The forms of starting points, which every searcher must pass whole to its trials."""
 
+import functools
+import math
 import random
+import re
+
+import pytest
 
 from mobula import tune
 from mobula.tune.search import BasicVariantGenerator, _space
@@ -61,3 +66,73 @@ def assert_checked(create, capsys):
     warned = capsys.readouterr().err
     assert "x=1.5, which is outside Float(0, 1)" in warned
     assert "the name 'lr', which the search space lacks" in warned
+
+
+_RANGES = {
+    "uniform": X,
+    "quniform": tune.quniform(1, 9, 2),
+    "loguniform": tune.loguniform(1e-3, 1),
+    "qloguniform": tune.qloguniform(1, 9, 0.5),
+    "randint": tune.randint(1, 9),
+    "qrandint": tune.qrandint(2, 8, 2),
+    "lograndint": tune.lograndint(1, 9),
+    "qlograndint": tune.qlograndint(2, 8, 2),
+}
+_NORMAL = {"randn": tune.randn(), "qrandn": tune.qrandn(0, 1, 0.5)}
+_NO_NUMBERS = {"None": None, "text": "a", "list": [1], "dict": {"a": 1}, "NaN": math.nan, "infinity": math.inf}
+_OUTSIDE = {"negative": -1, "large": 99}
+_SHAPES = {
+    "list of two": (
+        [X, X],
+        {"None": None, "number": 1, "empty": [], "short": [0.5], "long": [0.5, 0.5, 0.5], "dict": {"a": 1}},
+    ),
+    "tuple of two": ((X, X), {"None": None, "short": (0.5,), "long": (0.5, 0.5, 0.5)}),
+    "dict": ({"a": X, "b": X}, {"None": None, "number": 1, "list": [0.5, 0.5]}),
+    "list of dicts": ([{"a": X}, {"a": X}], {"short": [{"a": 0.5}], "numbers": [0.5, 0.5]}),
+}
+# Each case has what the space has under the name "p", and a value that does not fit it.
+MISFITS = {
+    f"{kind}: {name}": (domain, value)
+    for kind, (domain, values) in {
+        **{
+            kind: (domain, _NO_NUMBERS | _OUTSIDE | ({"zero": 0} if domain.lower else {}))
+            for kind, domain in _RANGES.items()
+        },
+        **{kind: (domain, _NO_NUMBERS) for kind, domain in _NORMAL.items()},
+        "integer": (tune.randint(1, 9), {"fraction": 2.5, "upper bound": 9}),
+        "choice": (tune.choice([1, 2]), _NO_NUMBERS | _OUTSIDE),
+        "choice of lists": (tune.choice([[1, 2], [3, 4]]), {"None": None, "short": [1], "long": [1, 2, 3]}),
+        **_SHAPES,
+    }.items()
+    for name, value in values.items()
+}
+
+
+def misfits(*, without=()):
+    """Returns the names of the cases, except for those of some kinds of domains."""
+    return [case for case in MISFITS if not case.startswith(without)]
+
+
+def assert_misfit_is_reported(create, case, capsys, is_own):
+    """Checks that a value gives one warning and a search that continues, or a clear error if a choice lacks it.
+
+    ``is_own`` says whether the searcher gets the space as an argument, instead of from the experiment.
+    """
+    domain, value = MISFITS[case]
+    space, point = {"p": domain, "other": X}, {"p": value}
+    if is_own:
+        create = functools.partial(create, space=space)
+    if case.startswith("choice") and create is not BasicVariantGenerator:
+        with pytest.raises(ValueError, match=f"has p=.*which is none of.*{re.escape(str(point))}"):
+            first_config(create, space, point)
+        assert "points_to_evaluate" not in capsys.readouterr().err
+        return
+    config = first_config(create, space, point)
+    assert config.keys() == space.keys()
+    if case.endswith(("short", "empty")) and create is not BasicVariantGenerator:
+        assert len(config["p"]) == 2 and config["p"][: len(value)] == value
+    else:
+        assert repr(config["p"]) == repr(value)
+    warnings = [line for line in capsys.readouterr().err.splitlines() if line.startswith("tune:")]
+    assert len(warnings) == (2 if case.endswith("numbers") else 1)
+    assert all("points_to_evaluate has p" in line for line in warnings)

@@ -10,7 +10,7 @@ import statistics
 import subprocess
 
 import pytest
-from starting_points import CASES, assert_checked, assert_whole
+from starting_points import CASES, assert_checked, assert_misfit_is_reported, assert_whole, misfits
 from support.environments import python_with_packages
 
 from mobula import tune
@@ -67,6 +67,18 @@ def test_a_point_reaches_the_trial_of_an_optimizer_whole(create, case, capsys):
 @each_searcher
 def test_an_optimizer_checks_its_points(create, capsys):
     assert_checked(create, capsys)
+
+
+@inside
+@pytest.mark.parametrize(
+    ("create", "case"),
+    [
+        *((create, case) for create in (AxSearch, TuneBOHB) for case in misfits(without=("randn", "qrandn"))),
+        *((one_plus_one, case) for case in misfits()),
+    ],
+)
+def test_an_optimizer_reports_a_value_that_does_not_fit(create, case, capsys):
+    assert_misfit_is_reported(create, case, capsys, is_own=False)
 
 
 @inside

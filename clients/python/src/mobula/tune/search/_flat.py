@@ -76,13 +76,8 @@ class FlatSearcher(Searcher):
 
     def _proposal(self, point: Metrics, names: Sequence[str]) -> Metrics:
         """Returns the values of a starting point as a part of a proposal. ``names`` are the library's parameters."""
+        proposal = _points.proposal(point, _points.split(point, names, self._own, self._given)[0], self._axes)
         _points.check(point, self._own, self._given, own_names=names)
-        proposal = _points.split(point, names)[0]
-        for name, value in proposal.items():
-            if isinstance(axis := self._axes.get(name), Categorical):
-                proposal[name] = _points.position(name, axis, value)
-            elif axis is not None:
-                proposal[name] = axis.domain.cast(min(max(value, axis.low), axis.high))
         return proposal
 
     def _drawn(self, rng: random.Random) -> Metrics:
@@ -100,7 +95,7 @@ class FlatSearcher(Searcher):
                 values[name] = axis[int(proposal.get(name, 0))]
             else:
                 values[name] = axis.value(proposal.get(name, axis.low))
-        named, others = _points.split(point, values)
+        named, others = _points.split(point, values, self._own, self._given)
         return _space.merged(self._own, {**values, **named, **others})
 
     def _loss(self, result: Metrics | None) -> float | None:

@@ -38,7 +38,7 @@ def _with_domains(space: Metrics) -> Metrics:
         name: _with_domains(value)
         if isinstance(value, dict)
         else uniform(*value)
-        if isinstance(value, tuple | list)
+        if isinstance(value, tuple | list) and not _space.variables(value)
         else value
         for name, value in space.items()
     }
@@ -57,6 +57,7 @@ def _spans(space: Metrics) -> dict[str, Span]:
 
 def _scaled(span: Span, value: float) -> float:
     """Returns a value on the scale on which the optimizer sees it."""
+    value = min(max(value, span.low), span.high)  # A starting point may be outside the range.
     return math.log(value) if span.log else float(value)
 
 
@@ -140,11 +141,12 @@ class BayesOptSearch(Searcher):
             raise ValueError("BayesOptSearch needs a search space, metric and mode: give them to it or to the Tuner")
         if self._waiting:
             return None
-        others: Metrics = {}
+        given: Metrics = {}
         if self._points:
             _points.check(point := self._points.pop(0), self._own, self._given or {})
-            named, others = _points.split(point, self._axes)
-            values = self._random() | named
+            named, others = _points.split(point, self._axes, self._own, self._given or {})
+            values = self._random() | {name: value for name, value in named.items() if _points.is_number(value)}
+            given = named | others
         else:
             scores = [number(result, str(self._metric or "_metric")) for _, result in self._finished]
             guided = len(scores) + len(self._running) >= self._random_steps and any(
@@ -162,7 +164,7 @@ class BayesOptSearch(Searcher):
             if self._skip_duplicate:
                 return None
         self._running[trial_id] = values
-        return _space.merged(self._own, values | others)
+        return _space.merged(self._own, values | given)
 
     def _key(self, config: Metrics) -> tuple[str, ...]:
         return tuple(f"{value:.{self._digits}g}" for value in self._searched(config).values())

@@ -117,11 +117,9 @@ class HyperOptSearch(Searcher):
     def _start_at(self, point: Metrics, domain: Any, proposed: dict[str, list[Any]]) -> tuple[Metrics, Metrics]:
         """Puts a starting point into a proposal. Returns the values that Hyperopt chooses and the others, by name."""
         if self._axes:
+            named, others = _points.split(point, self._axes, self._own, self._given or {})
+            proposed.update({name: [value] for name, value in _points.proposal(point, named, self._axes).items()})
             _points.check(point, self._own, self._given or {})
-            named, others = _points.split(point, self._axes)
-            for name, value in named.items():
-                axis = self._axes[name]
-                proposed[name] = [_points.position(name, axis, value) if isinstance(axis, Categorical) else value]
             return named, others
         expressions = _hyperopt_space.Expressions(self._own, domain)
         _points.check(point, self._own, self._given or {}, own_names=expressions.labels)

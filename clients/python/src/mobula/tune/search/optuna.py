@@ -151,6 +151,8 @@ class OptunaSearch(Searcher):
             directions = ["maximize" if sign(mode) > 0 else "minimize" for mode in _listed(self._mode)]
             self._ot_study = optuna.create_study(directions=directions, load_if_exists=True, **self._options)
             for index, params in enumerate(map(self._params, self._points)):
+                if self._rewards:
+                    params = self._known_params(self._points[index])
                 if not self._define:
                     _points.check(self._points[index], self._own, self._given or {}, own_names=self._distributions)
                 if self._rewards:
@@ -179,7 +181,7 @@ class OptunaSearch(Searcher):
         trials = _optuna().trial
         known = trials.create_trial(
             state=trials.TrialState["FAIL" if error else "PRUNED" if pruned else "COMPLETE"],
-            params=self._params(parameters),
+            params=self._exact_params(parameters),
             distributions=self._distributions,
             values=None if error else _listed(value),
             intermediate_values=dict(enumerate(intermediate_values or ())),
@@ -189,10 +191,33 @@ class OptunaSearch(Searcher):
     def _params(self, point: Metrics) -> Metrics:
         if self._define:  # Its names are not known yet, and may be those of lists or of their elements.
             return {_space.name_of(path): leaf for path, leaf in _space.leaves(dict(point))} | flatten(point)
-        params = _points.split(point, self._distributions)[0]
+        params = _points.proposal(point, self._split(point)[0], self._axes)
         for name, value in params.items():
             if isinstance(axis := self._axes.get(name), Categorical):
-                params[name] = _labels(axis)[_points.position(name, axis, value)]
+                params[name] = _labels(axis)[value]
+        return params
+
+    def _split(self, point: Metrics) -> tuple[Metrics, Metrics]:
+        return _points.split(point, self._distributions, self._own, self._given or {})
+
+    def _exact_params(self, point: Metrics) -> Metrics:
+        """Returns the parameters of a point whose result is known, which no substitute may replace."""
+        numbers = {
+            name: value for name, value in self._split(point)[0].items() if isinstance(self._axes.get(name), Span)
+        }
+        return self._params(point) | numbers
+
+    def _known_params(self, point: Metrics) -> Metrics:
+        """Is `_exact_params` for a starting point. Raises ValueError if the study cannot store one of them."""
+        params = self._exact_params(point)
+        for name, distribution in self._distributions.items():
+            try:
+                _optuna().trial.create_trial(params={name: params[name]}, distributions={name: distribution}, value=0)
+            except (KeyError, TypeError, ValueError, OverflowError):
+                raise ValueError(
+                    f"with evaluated_rewards, points_to_evaluate needs a value of {name} in {distribution}, "
+                    f"which the point {point!r} lacks"
+                ) from None
         return params
 
     def _point_of(self, trial: Any) -> Metrics:
@@ -216,7 +241,7 @@ class OptunaSearch(Searcher):
             name: axis[_labels(axis).index(params[name])] if isinstance(axis, Categorical) else axis.value(params[name])
             for name, axis in self._axes.items()
         }
-        named, others = _points.split(self._point_of(trial), self._distributions)
+        named, others = self._split(self._point_of(trial))
         values |= {_space.name_of(path): params[_space.name_of(path)] for path in self._native}
         return _space.merged(self._own, values | named | others)
 
