@@ -22,7 +22,7 @@ from mobula.data._engine.task import Step, TaskContext
 from mobula.data._errors import TooManyErroredRowsError
 
 _TEXT_MAX = 10_000
-"""The length of a message or a traceback, which may quote a whole value."""
+"""The maximum length of a message or a traceback. Either may quote a whole value."""
 
 reading: ContextVar[Skipper | None] = ContextVar("reading", default=None)
 """The skipper of the task that is reading its input."""
@@ -54,13 +54,13 @@ def _check_limit(limit: int, count: int, latest: BadRow) -> None:
 
 
 class Skipper:
-    """The bad rows of one attempt of a task. It does not skip an exception for which the task is ``retried``."""
+    """Collects the bad rows of one attempt of a task. Exceptions of the classes in ``retried`` are not skipped."""
 
     def __init__(self, limit: int, retried: tuple[type[BaseException], ...]) -> None:
         self._limit = limit
         self._retried = retried
         self._count = 0
-        self._recent: list[BadRow] = []  # of the current segment
+        self._recent: list[BadRow] = []  # The bad rows of the current segment.
         self._settled: list[BadRow] = []
         self._layouts: list[Layout] = []
 
@@ -73,7 +73,7 @@ class Skipper:
 
     def skip(self, operator: str, failure: Failure, rows: Block, file: str | None = None) -> None:
         """Leaves out some rows. Raises TooManyErroredRowsError if this task alone exceeds the limit."""
-        if file is not None:  # An attempt that can read the file has other rows at the same positions.
+        if file is not None:  # An attempt that can read the file has different rows at the same positions.
             self._layouts.append(Layout(zlib.crc32(ascii(file).encode())))
         for at in range(len(rows)):
             self._recent.append(bad := BadRow(operator, failure, tables.detached(rows.slice(at, 1)), file))
@@ -86,7 +86,7 @@ class Skipper:
         return taken
 
     def end_segment(self) -> None:
-        """Takes note that the task has reached a resumable position."""
+        """Records that the task has reached a resumable position."""
         self._settled += self._recent
         self._recent = []
 
@@ -107,7 +107,7 @@ class BadRows:
         limit: how many rows may fail. It is 0 if no row is skipped, and -1 if all may be.
         count: how many rows have failed.
         files: how many of those rows are files or lines that could not be read.
-        store: gets the rows that stages report.
+        store: a function that receives the rows that stages report.
     """
 
     def __init__(self, limit: int, operators: Sequence[tuple[str, Compute]]) -> None:
@@ -138,17 +138,21 @@ class BadRows:
 
 
 def losing_rows(step: Step) -> Step:
-    """Returns a step that does not promise a row for each row, unless it runs none of the program's code."""
+    """Returns the step marked as one that may drop rows. A step that runs no user code is returned unchanged."""
     return step if step.light else replace(step, keeps_rows=False)
 
 
 def _tolerant(step: Step) -> Step:
-    """The steps that call functions use the skipper themselves, so that most good rows are computed only once."""
+    """Returns a version of a step that skips bad rows.
+
+    Steps that call user functions are not wrapped. They use the skipper themselves, so that most good rows are computed
+    only once.
+    """
     return losing_rows(step if step.fails_by is None else replace(step, apply=partial(_isolating, step)))
 
 
 def _isolating(step: Step, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
-    """Applies a step to each block. If it fails, it is applied to both halves, until the rows that fail are found."""
+    """Applies a step to each block. A block that fails is halved repeatedly until the failing rows are found."""
     skipper = context._skipper
     assert skipper is not None
     for block in blocks:

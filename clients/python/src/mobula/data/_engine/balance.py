@@ -26,7 +26,7 @@ It doubles whenever a move is reversed, because a new actor may have to load a m
 """
 _SATURATED = 0.9
 _HEADROOM = 1.25
-"""A pool keeps this multiple of its busy actors, because its load rises when the slowest stage gets faster."""
+"""A pool keeps this multiple of the number of its busy actors. Its load rises when the slowest stage gets faster."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,10 @@ def rebalanced(loads: Sequence[Load], usable: Mapping[str, float]) -> list[int]:
 
 
 def _grown(loads: Sequence[Load], slowest: int, usable: Mapping[str, float]) -> list[int]:
-    """Adds one worker at a time, so that no stage loses a worker in vain."""
+    """Returns the sizes after the stage ``slowest`` has grown.
+
+    Workers are added one at a time, so that another stage loses a worker only if the freed resources are used.
+    """
     sizes = [load.size for load in loads]
     kept = [max(load.least, math.ceil(load.busy * _HEADROOM)) for load in loads]
     while sizes[slowest] < min(loads[slowest].most, 2 * loads[slowest].size):
@@ -77,16 +80,18 @@ class Balancer:
         self.is_active = bool(self._unstarted)
         self._window_s = _WINDOW_S
         self._waited_s = 0.0
-        self._busy_s: WeakKeyDictionary[Stage, float] = WeakKeyDictionary()  # A stage may hold a large model.
-        self._has_grown: dict[int, bool] = {}  # the latest move of each pool, by the id of its options
+        # The keys are weak, because a stage may hold a large model.
+        self._busy_s: WeakKeyDictionary[Stage, float] = WeakKeyDictionary()
+        # Whether the latest resize made each pool larger. The key is the id of the pool's Compute.
+        self._has_grown: dict[int, bool] = {}
 
     def pool_started(self, compute: Compute) -> None:
-        """Takes note that a pool's share need not be kept free any more."""
+        """Records that a pool has started, so its share no longer needs to be kept free."""
         if compute in self._unstarted:
             self._unstarted.remove(compute)
 
     def update(self, busy: Mapping[Stage, int], waited_s: float, shares: Shares) -> bool:
-        """Takes note that so many workers of each stage were busy during a wait. Reports whether a pool was resized."""
+        """Records how many workers of each stage were busy during a wait. Reports whether a pool was resized."""
         stages = list(busy)
         for stage, count in busy.items():
             self._busy_s[stage] = self._busy_s.get(stage, 0) + count * waited_s
@@ -102,7 +107,7 @@ class Balancer:
         ]
         self._busy_s.clear()
         self._waited_s = 0.0
-        # Tasks have no size to change, because they use whatever the pools leave.
+        # Only pools are resized. Tasks use the resources that the pools leave free.
         sizes = zip(pools, rebalanced([*pools.values(), *tasks], usable), strict=False)
         changed = {stage: size for stage, size in sizes if size != stage.workers.size_max}
         moves = {id(stage.compute): size > stage.workers.size_max for stage, size in changed.items()}
@@ -114,7 +119,7 @@ class Balancer:
         return bool(changed)
 
     def _usable(self, stages: Sequence[Stage], shares: Shares) -> dict[str, float]:
-        """Returns what is left for the running stages, so that those that start later find room."""
+        """Returns the resources for the running stages, after setting aside enough for the stages that start later."""
         running = [stage.compute for stage in stages]
         later: Counter[str] = Counter()
         for compute in self._operators:
@@ -133,7 +138,7 @@ class Balancer:
         return Load(stage.needs, size, pool.min_size, pool.max_size or math.inf, busy)
 
     def _task_load(self, stage: Stage, pools: Sequence[Load], usable: Mapping[str, float]) -> Load:
-        """A task counts as busy while it waits for its resources."""
+        """Returns the load of a stage that runs in tasks. A task counts as busy while it waits for its resources."""
         needs = _task_needs(stage)
         busy = self._busy_s[stage] / self._waited_s
         fitting = min(

@@ -24,7 +24,7 @@ class Executor:
 
 
 class ExecutionCallback:
-    """Is told the events of one run of a dataset, in the process that runs the dataset."""
+    """Receives the events of one run of a dataset, in the process that runs the dataset."""
 
     def before_execution_starts(self, executor: Executor) -> None:
         """Is called before the first task starts."""
@@ -40,7 +40,7 @@ class ExecutionCallback:
 
 
 class Callbacks:
-    """A new instance of each class in the environment variable and in the context."""
+    """The callbacks of a run: a new instance of each class that the environment variable or the context names."""
 
     def __init__(self, context: DataContext) -> None:
         self._executor = Executor(context)
@@ -54,8 +54,8 @@ class Callbacks:
     def tell(self, event: str, *args: object) -> None:
         """Calls a method of each callback.
 
-        If a callback of the variable needs Ray's executor, it is dropped with a warning, because earlier versions ran
-        the program without it.
+        If a callback from the environment variable needs Ray's executor, it is dropped with a warning. This keeps such
+        programs compatible with versions that ignore the variable.
         """
         for callback in list(self._all):
             try:

@@ -1,6 +1,6 @@
-"""Gives the ordered categories of a key one order in all blocks.
+"""Gives the ordered categories of a key column the same order in all blocks.
 
-That must happen before an exchange compares the keys of different blocks.
+This must happen before an exchange compares the keys of different blocks.
 """
 
 from __future__ import annotations
@@ -28,9 +28,10 @@ def has_ordered(parts: Sequence[Part], name: str) -> bool:
 
 
 def with_one_order(run: Run, parts: Sequence[Part], name: str, *, needs_order: bool) -> list[Part]:
-    """Returns parts in which a column has the same categories.
+    """Returns the parts with the same categories in a column.
 
-    If they conflict, it gets plain values, or with ``needs_order`` is an error.
+    If the categories conflict, the column is converted to plain values. With ``needs_order``, a conflict raises
+    ValueError instead.
     """
     parts = [part for part in parts if part.rows]
     for part in parts:

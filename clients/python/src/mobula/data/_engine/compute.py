@@ -24,7 +24,7 @@ class TaskPoolStrategy:
         check_count("the number of tasks", self.size)
 
 
-# The hints limit Ray's buffers. Here the run's memory budget does that.
+# In Ray, these hints limit the buffers. Mobula limits them with the run's memory budget.
 @ray_keywords(hints="max_input_bytes_per_actor max_num_output_bytes_per_actor max_num_outputs_per_actor")
 class ActorPoolStrategy:
     """Run in ``size`` actors, or in a pool that grows while all of its actors are busy.
@@ -124,14 +124,14 @@ class ComputeOptions(TypedDict, total=False):
 
 @dataclass(frozen=True, slots=True)
 class Compute:
-    """ComputeOptions that were checked."""
+    """Validated ComputeOptions."""
 
     strategy: TaskPoolStrategy | ActorPoolStrategy = field(default_factory=TaskPoolStrategy)
     options: Mapping[str, Any] = field(default_factory=dict)
 
     @classmethod
     def of(cls, operator: str, given: Mapping[str, Any], *, is_class: bool = False) -> Compute:
-        """Reads the ComputeOptions of an operator. Raises TypeError or ValueError for what cannot be."""
+        """Reads the ComputeOptions of an operator. Raises TypeError or ValueError if they are invalid."""
         options = {
             **(given.get("ray_remote_args") or {}),
             **{name: value for name, value in given.items() if value is not None},
@@ -159,7 +159,7 @@ class Compute:
 
     @property
     def pool(self) -> ActorPoolStrategy | None:
-        """The pool of actors, unless tasks do the work."""
+        """The pool of actors, or None if the operator runs in tasks."""
         return self.strategy if isinstance(self.strategy, ActorPoolStrategy) else None
 
     def needs(self) -> dict[str, float]:

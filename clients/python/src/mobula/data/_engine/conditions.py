@@ -88,9 +88,9 @@ def any_of(*conditions: Condition | None) -> Condition | None:
 
 
 def restricted(condition: Condition, is_usable: Callable[[Comparison], bool]) -> Condition | None:
-    """Returns a condition that has only usable comparisons, and that is true wherever the given one is.
+    """Returns a condition that has only usable comparisons, and that is true wherever the given condition is true.
 
-    It returns None if nothing is left.
+    It returns None if no comparison remains.
     """
     if isinstance(condition, Comparison):
         return condition if is_usable(condition) else None
@@ -103,8 +103,8 @@ class Bounds:
     """What is known about the values of a column in some rows. By default nothing is known.
 
     Attributes:
-        low: no value is less, or None if that is unknown. NaN does not count.
-        high: no value is greater, or None if that is unknown. NaN does not count.
+        low: a lower bound of the values, or None if that is unknown. NaN does not count.
+        high: an upper bound of the values, or None if that is unknown. NaN does not count.
         has_nulls: False if no row is null.
         has_values: False if every row is null.
     """
@@ -121,7 +121,7 @@ class Bounds:
 
 
 def may_hold(condition: Condition, bounds_of: Callable[[str], Bounds]) -> bool:
-    """Reports whether any of some rows may meet a condition, given the bounds of each of their columns."""
+    """Reports whether a set of rows may contain a row that meets a condition, given the bounds of each column."""
     if isinstance(condition, Comparison):
         return _may_compare(condition.operator, condition.value, bounds_of(condition.column))
     combine = all if isinstance(condition, AllOf) else any
@@ -134,7 +134,7 @@ def _may_compare(operator: Operator, value: Any, bounds: Bounds) -> bool:
     if operator == "is_not_null" or not bounds.has_values:
         return bounds.has_values
     if operator == "in":
-        # Arrow rounds the members to the type of a column of floats.
+        # If the column has floats, Arrow rounds the members to the column's type.
         return isinstance(bounds.low, float) or any(_may_compare("==", each, bounds) for each in value)
     low, high = bounds.low, bounds.high
     if not (_compare_as_in_arrow(low, value) and _compare_as_in_arrow(high, value)):
@@ -151,15 +151,15 @@ def _may_compare(operator: Operator, value: Any, bounds: Bounds) -> bool:
 
 
 def _compare_as_in_arrow(bound: Any, value: Any) -> bool:
-    """Reports whether Python compares two values, and with the result that Arrow gives."""
+    """Reports whether Python can compare two values, and gives the same result as Arrow."""
     kinds = {type(bound), type(value)}
     if bound is None or bound != bound:
         return False
     if isinstance(bound, datetime.datetime) and isinstance(value, datetime.datetime):
-        # Python compares two times of one zone by their clocks, which go back once a year.
+        # Python compares two times in the same zone by their local time, which goes back when summer time ends.
         return (bound.tzinfo is None) == (value.tzinfo is None) and (
             bound.tzinfo is not value.tzinfo or bound.utcoffset() == value.utcoffset()
         )
-    if kinds == {int, float}:  # Arrow converts the integer, perhaps to 32 bits.
+    if kinds == {int, float}:  # Arrow converts the integer to a float, which may have only 32 bits.
         return bool(abs(bound if isinstance(bound, int) else value) <= _FLOAT32_EXACT_MAX)
     return len(kinds) == 1 or kinds == {int, decimal.Decimal}

@@ -1,9 +1,9 @@
 """Decides whether the tasks of a run reserve a CPU.
 
-A task that waits for a CPU respects the priorities and shares of other jobs. But actors and placement groups keep their
-CPUs. If they have all of them, and some belong to this job, a pool or a trainer would wait for its input for ever. The
-tasks then reserve no CPU. Neither do those of a run that starts while the cluster has no CPUs. If an operator can run
-only on some nodes, only their CPUs count.
+A task that waits for a CPU respects the priorities and shares of other jobs. However, actors and placement groups never
+release their CPUs. If they hold all CPUs, and some of them belong to this job, a pool or a trainer would wait for its
+input for ever. In that case the tasks reserve no CPU. The same applies to a run that starts while the cluster has no
+CPUs. If an operator can run only on some nodes, only the CPUs of those nodes count.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ _CHECK_MAX_S = 16.0
 
 
 class CpuPolicy:
-    """The decision for one run, whose pools may grow to ``pooled`` CPUs.
+    """Decides whether the tasks of one run reserve a CPU. The run's pools may grow to ``pooled`` CPUs.
 
-    It only concerns operators without ``num_cpus``.
+    The decision applies only to operators without ``num_cpus``.
     """
 
     def __init__(self, pooled: float, *, has_cpus: bool) -> None:
@@ -55,7 +55,7 @@ class CpuPolicy:
         return policy
 
     def update(self, *, is_stalled: bool) -> bool:
-        """Decides again if it is time. Reports whether the tasks have just stopped reserving CPUs."""
+        """Repeats the decision if a check is due. Reports whether the tasks have just stopped reserving CPUs."""
         may_change = is_stalled if self.reserves else self._may_reserve_again
         if not may_change or time.monotonic() < self._due:
             return False
@@ -84,7 +84,10 @@ def _eligible_cpus(compute: Compute) -> dict[str, float]:
 
 
 def _are_all_held(planned: float, compute: Compute = DEFAULT) -> bool:
-    """Reports whether no task can expect a CPU while this job keeps those that it holds or has ``planned`` to hold."""
+    """Reports whether no CPU can become free for a task while this job keeps its CPUs.
+
+    This includes the ``planned`` CPUs that the job has yet to reserve.
+    """
     with contextlib.suppress(RayError, StateApiException, TimeoutError):  # A later check repeats the queries.
         left = _eligible_cpus(compute)
         holds_some = planned > 0 or max(left.values(), default=0) < 1

@@ -1,8 +1,9 @@
-"""Tells deaths of workers that are spread over a task from a batch that kills its worker again and again.
+"""Distinguishes unrelated worker deaths during a task from a batch that kills its worker every time.
 
-The runtime retries a task a few times, wherever it dies. When those retries are used up, the stage starts the task
-again, and from then on the task leaves a trail in the cluster's key-value table: how far any attempt has come, and how
-many attempts have come no further. The stage gives up only if that number reaches its limit.
+The runtime retries a task a few times, regardless of where it dies. When those retries are used up, the stage starts
+the task again. From then on, the task records its progress in the cluster's key-value table. This record is called a
+trail. It says how far any attempt has come, and how many attempts have come no further. The stage gives up only when
+that number of attempts reaches its limit.
 
 The task's blocks cannot show its progress, because a small output or a write gives no block before the task ends.
 """
@@ -29,15 +30,15 @@ from mobula.exceptions import (
 )
 
 DEATHS = ActorUnavailableError, LocalRayletDiedError, NodeDiedError, OutOfMemoryError, WorkerCrashedError
-"""The errors of a task whose worker has died, and whose work another worker or a restarted actor can do."""
+"""The errors of a task whose worker has died. Another worker or a restarted actor can repeat the work."""
 ATTEMPTS_MAX = 4  # limits.md: dataBatchDeaths
 _WRITE_GROWTH = 16
-"""An attempt writes again when it has gone a sixteenth further, so that a million batches cost about 200 writes."""
+"""An attempt updates its trail when its progress has grown by a sixteenth. A million batches cost about 200 writes."""
 _UNAVAILABLE = KeyTableError, RayError, TimeoutError
 
 
 class Reach(NamedTuple):
-    """The input rows of a task that some attempt has got past, and how many attempts have begun since, including it."""
+    """The most input rows that any attempt has finished, and the number of attempts that have come no further."""
 
     rows: int = 0
     attempts: int = 0
@@ -52,14 +53,14 @@ def read(key: str) -> Reach:
 
 
 def delete(key: str) -> None:
-    """Deletes a trail. One that stays behind is deleted later, like an old report."""
+    """Deletes a trail. If that fails, the trail is deleted later together with old reports."""
     if process.session is not None:  # An iterator may be dropped after its session has ended.
         with contextlib.suppress(*_UNAVAILABLE):
             reports.key_table(process.session).delete_nowait(key)
 
 
 class Trail:
-    """One attempt of a task, which begins after some input rows."""
+    """Records the progress of one attempt of a task. The attempt begins after ``rows`` input rows."""
 
     def __init__(self, key: str, rows: int) -> None:
         self._key = key
@@ -85,23 +86,26 @@ class Trail:
 
 
 class Deaths:
-    """Decides for one stage whether a task continues after the runtime has given it up."""
+    """Decides for one stage whether to restart a task after the runtime has stopped retrying it."""
 
     def __init__(self) -> None:
-        self._reaches: dict[str, Reach] = {}  # by the keys of the trails, as they were last read
+        self._reaches: dict[str, Reach] = {}  # The latest value read from each trail, by its key.
         self._unexplained = 0
 
     def note_progress(self) -> None:
-        """Takes note that some task has given a block, or has finished."""
+        """Records that a task has given a block or has finished."""
         self._unexplained = 0
 
     def may_continue(self, key: str, width: int) -> bool:
-        """Reports whether the task with a trail is to start again. The stage has up to ``width`` tasks at a time."""
+        """Reports whether to restart the task whose trail has this key.
+
+        The stage runs up to ``width`` tasks at once.
+        """
         if key not in self._reaches:
             self._reaches[key] = Reach()
             return True
         earlier, self._reaches[key] = self._reaches[key], (reach := read(key))
-        if reach in (earlier, Reach()):  # It may have been queued at an actor that another task has killed.
+        if reach in (earlier, Reach()):  # The task may have been queued at an actor that another task killed.
             self._unexplained += 1
             return self._unexplained <= 2 * width
         self.note_progress()

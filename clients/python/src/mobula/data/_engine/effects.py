@@ -21,7 +21,7 @@ class Filters:
     Attributes:
         reads: the columns of the expression.
         is_pure: the expression's value depends on nothing but the row, and it runs none of the program's code.
-        condition: is true for each row that stays.
+        condition: a condition that is true for each row that is kept.
     """
 
     reads: frozenset[str]
@@ -65,10 +65,10 @@ class Projects:
 
 @dataclass(frozen=True, slots=True)
 class Summarizes:
-    """The step reduces rows to states, and needs only the columns ``reads``.
+    """The step reduces rows to aggregation states, and needs only the columns ``reads``.
 
-    With ``ignores_order``, the order of the rows changes at most the rounding of floats in the final result.
-    The keys ``encodable`` may be dictionaries instead of plain columns.
+    With ``ignores_order``, the order of the rows affects only the rounding of floats in the final result. The key
+    columns in ``encodable`` may be dictionary-encoded.
     """
 
     reads: frozenset[str]
@@ -78,7 +78,7 @@ class Summarizes:
 
 @dataclass(frozen=True, slots=True)
 class Rebatches:
-    """The step gives the same rows and columns in other blocks."""
+    """The step gives the same rows and columns, but divides them into blocks differently."""
 
 
 Effect: TypeAlias = Filters | Assigns | Projects | Summarizes | Rebatches
@@ -86,7 +86,7 @@ Effect: TypeAlias = Filters | Assigns | Projects | Summarizes | Rebatches
 
 @dataclass(frozen=True, slots=True)
 class KnownStep(Step):
-    """A step with its effect. The effect is not part of ``apply``, whose digest checkpoints store."""
+    """A step with its effect. The effect is kept outside ``apply``, because checkpoints store a digest of ``apply``."""
 
     effect: Effect | None = field(default=None, repr=False)
 

@@ -30,7 +30,7 @@ from mobula.data._engine.task import RESIZE, Step, TaskContext
 from mobula.data._lazy import np
 
 choices: ContextVar[dict[str, str] | None] = ContextVar("choices", default=None)
-"""The choices of the task that evaluates an expression."""
+"""The `TaskContext.choices` of the task that is evaluating an expression."""
 
 
 class Generated:
@@ -50,18 +50,16 @@ class Generated:
 
 @dataclass(frozen=True, slots=True)
 class FewRows:
-    """An expression gives values that may be much larger than its input.
+    """Marks an expression whose values may be much larger than its input.
 
-    So it is evaluated for at most so many rows at a time.
+    Such an expression is evaluated for at most ``rows`` rows at a time.
     """
 
     rows: int
 
 
 Dependency: TypeAlias = Generated | Function | FewRows
-"""What an expression needs beside the columns of its dataset: a hidden column, the instance of a class, or small
-blocks.
-"""
+"""Something that an expression needs besides its columns: a hidden column, an instance of a class, or small blocks."""
 
 
 def row_numbers(seed: int, first_row: int, rows: int) -> Column:
@@ -83,7 +81,7 @@ def uuids(seed: int, first_row: int, rows: int) -> Column:
 
 
 class _Generate(Producer):
-    """The rows with hidden columns."""
+    """Appends the hidden columns to the rows of its input."""
 
     name = "NumberRows"
 

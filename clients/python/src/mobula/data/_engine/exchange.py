@@ -1,14 +1,15 @@
-"""The nodes of a plan that need all of their input before they give a row.
+"""The nodes of a plan that need all of their input before they can give a row.
 
-What does not fit the object store meanwhile lies on disk.
+Input that does not fit in the object store is spilled to disk.
 
-An exchange has two halves. Tasks cut the input into shards, each for one partition; then a task for each partition
-joins its shards. Rows are partitioned by ranges of their keys, which a sample chooses, also where a hash would do: that
-needs no hash that agrees between types, and the results come out sorted.
+An exchange has two phases. First, tasks cut the input into shards, each of which belongs to one partition. Then one
+task for each partition combines its shards. Rows are partitioned by ranges of their keys, and the ranges are chosen
+from a sample. Ranges are used even where hashing would work, because they need no hash function that agrees between
+types, and they give sorted results.
 
-The keys decide which rows a shard or an output block has. If a function draws keys at random, a block that is
-reconstructed after the loss of a node has other rows than the lost one. So a task that reads the input of an exchange
-by keys gives a checksum of the keys as its `Layout`.
+The keys decide which rows a shard or an output block contains. If a function generates random keys, a block that is
+reconstructed after the loss of a node has different rows than the lost block. To detect this, a task that reads the
+input of an exchange by keys gives a checksum of the keys as its `Layout`.
 """
 
 from __future__ import annotations
@@ -37,27 +38,27 @@ from mobula.data._lazy import np, pa
 from mobula.data._progress.tracker import Forecast, Total
 
 Assign: TypeAlias = Callable[[Block, int], Iterable[Block]]
-"""Gives the rows of a block for each partition in turn. It is told the number of the block's first row in the input."""
+"""Splits a block into the rows for each partition, in order. The int is the input row number at which it starts."""
 
 Deciding: TypeAlias = Callable[[Block], Block]
-"""Gives the columns of an input that must be the same when its blocks are reconstructed."""
+"""Selects the columns of an input that must stay the same when its blocks are reconstructed."""
 
 _PARTITION_BYTES = 32 << 20
 _SHARD_BYTES = 256 << 10
 _PINNED_BLOCKS_MAX = 4
-"""A task may use so many blocks in the object store at once. A run's budget has room for that on each CPU."""
+"""The most blocks that a task may pin in the object store at once. A run's budget allows this many for each CPU."""
 _SAMPLES_PER_PARTITION = 100
 _ROW = "row"
 
 
 class Exchange:
-    """The rows that a node holds during a run: for each of its inputs, the parts that have not moved on yet."""
+    """The rows that a node holds during a run. For each input, it keeps the parts that it has not yet passed on."""
 
     def __init__(self, run: Run, node: Node, deciding: Sequence[Deciding] = ()) -> None:
         self._run = run
         self._name = node.name
         run.progress.last_node = None
-        # of each input, until it is cut into shards
+        # There is one function for each input. They are cleared once the inputs have been cut into shards.
         self._deciding: Sequence[Deciding | None] = deciding or [None] * len(node.inputs)
         self._stats = StageStats(f"{node.name}: input")
         self.sides = [deque(with_one_schema(list(self._holding(source.parts(run))))) for source in node.inputs]
@@ -65,7 +66,8 @@ class Exchange:
         self._stats.blocks, self._stats.rows = sum(map(len, self.sides)), sum(map(count_rows, self.sides))
         self._stats.output_bytes = self._stats.held_bytes
         run.stats.stages.append(self._stats)
-        # n partitions make n² shards. Partitions grow with the root of the input, so that shards do not become tiny.
+        # n partitions need n² shards. Partitions grow with the square root of the input's size, so that shards do not
+        # become tiny.
         least = math.isqrt(self._stats.output_bytes * _SHARD_BYTES)
         # Each shard costs the driver a millisecond, so partitions grow faster while the run has room for them.
         roomy = min(4 * least, 4 * _PARTITION_BYTES, 8 * run.block_bytes)
@@ -77,21 +79,21 @@ class Exchange:
             yield part.counted()
 
     def handed_on(self, parts: list[Part]) -> list[Part]:
-        """Takes note that parts are held no more."""
+        """Records that the exchange no longer holds these parts, and returns them."""
         self._stats.hold(-sum(part.nbytes for part in parts))
         return parts
 
     def partitions(self, least: int) -> int:
-        """Returns into how many partitions the rows should go."""
+        """Returns the number of partitions for the rows."""
         needed = math.ceil(self._stats.output_bytes / self._partition_bytes)
         if needed <= 2 and self._stats.output_bytes <= _PINNED_BLOCKS_MAX * self._run.block_bytes:
-            needed = 1  # To cut the rows in two takes longer than one task needs for both halves.
+            needed = 1  # Cutting the rows in two takes longer than processing both halves in one task.
         elif needed > self._run.cpus:
-            needed += -needed % self._run.cpus  # so that no CPU is idle at the end
+            needed += -needed % self._run.cpus  # Round up, so that no CPU is idle at the end.
         return max(1, min(self._stats.rows, max(least, needed)))
 
     def _bundles(self, parts: deque[Part]) -> Iterator[tuple[list[Part], int]]:
-        """Empties a queue, in portions of the size of a partition. Yields each with the number of its first row."""
+        """Empties a queue in bundles of about one partition's size. Yields each with the number of its first row."""
         bundle = []
         size = 0
         first_row = 0
@@ -147,7 +149,7 @@ class Exchange:
                     run_stage(self._run, f"{self._name}: partition", cuts, (), forecast=forecast)
                 ):
                     shards[part.partition][at].append(replace(part, partition=0))
-            # the origin of a shard has the layout, and is verified when the shard is loaded
+            # The origin of each shard includes the layout, and is verified when the shard is loaded.
             self._deciding = [None] * len(self.sides)
         while shards:
             yield [self.handed_on(parts) for parts in shards.popleft()]
@@ -206,7 +208,7 @@ def _layouts(deciding: Sequence[Deciding | None], blocks: Sequence[Block]) -> li
 
 
 def _contiguous(parts: Sequence[Part], block_bytes: int) -> Block:
-    """Returns the rows of parts with one chunk for each column. Arrow would join the chunks again for each ``take``."""
+    """Returns the rows of parts with one chunk per column. Otherwise Arrow would join the chunks for each ``take``."""
     if sum(part.nbytes for part in parts) > _PINNED_BLOCKS_MAX * block_bytes:
         block = gather(parts)
     else:
@@ -255,12 +257,12 @@ class ByKey(Producer):
     """Brings rows with the same keys together, and calls ``combine`` with each partition's block of each input.
 
     Args:
-        partitions: the least number of partitions, by default so many that all CPUs have work. There are more if they
-            would be large.
-        exact: there are just that many, and each gives one block.
+        partitions: the minimum number of partitions. The default gives all CPUs work. More are used if they would be
+            large.
+        exact: there are exactly ``partitions`` partitions, and each gives one block.
         bounds: the keys at which partitions begin, in place of sampled ones.
-        splits_keys: rows with the same keys may go to consecutive partitions, in their order. Then a frequent key makes
-            no large partition.
+        splits_keys: rows with the same keys may go to consecutive partitions, in their order. This keeps a frequent key
+            from making one partition large.
         needs_order: ordered categories that conflict are an error. Otherwise they are compared by their values.
         has_states: each row stands for the rows of a group, so equal keys do not show that a reconstructed block has
             the same rows.
@@ -294,7 +296,7 @@ class ByKey(Producer):
         return self.inputs[0].total(run) if self._combine == self._orders[0].sort else None
 
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
-        # how many rows a partition gives is not known
+        # Batches cannot be filled, because the number of rows that a partition gives is unknown.
         return None if any(step.batch_rows for step in steps) else self.work(run)
 
     def work(self, run: Run) -> Iterator[Work]:
@@ -320,15 +322,18 @@ class ByKey(Producer):
 
 
 class Sort(ByKey):
-    """All rows in an order."""
+    """Sorts all rows."""
 
     def __init__(self, source: Node, order: Order, partitions: int | None = None) -> None:
         super().__init__("Sort", [(source, order)], order.sort, partitions, splits_keys=True, needs_order=True)
         self.order = order
 
     def best(self, rows: int) -> Sort:
-        """Returns the sort for a reader of so many rows, in which each block of the input keeps only its best rows."""
-        # One row shows the columns.
+        """Returns a sort for a reader that needs only the first ``rows`` rows.
+
+        Each block of the input is first reduced to its own top rows.
+        """
+        # At least one row is kept, so that the columns are known.
         step = Step.each(f"Top({rows})", partial(self.order.best, max(1, rows)))
         return Sort(then(self.inputs[0], [step, RESIZE]), self.order, 1)
 

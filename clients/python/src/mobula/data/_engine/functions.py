@@ -25,7 +25,7 @@ from mobula.data._lazy import is_instance, np, pa
 from mobula.data._progress.meter import Intake
 
 _AWAITED_MAX = 16  # limits.md: dataAsyncCalls
-"""How many calls of an async function a task has under way."""
+"""The most calls of an async function that a task runs concurrently."""
 _ROWS_MAX = 8192
 _IMMUTABLE = frozenset({type(None), bool, int, float, str, bytes, Decimal, date, datetime, time, timedelta})
 
@@ -71,14 +71,14 @@ class Function:
         self.compute = Compute.of(operator, options, is_class=isinstance(fn, type))
 
     def prepare(self) -> Callable[..., Any]:
-        """Returns what is called."""
+        """Returns the callable. For a class, the first call creates the instance."""
         with _constructing:
             if self._construct is not None:
                 self._callable, self._construct = self._construct(), None
         return self._callable
 
     def definition(self) -> object:
-        """Returns what decides the function's results, which its resources and its number of workers do not."""
+        """Returns the values that determine the function's results. Resources and worker counts are not among them."""
         return self._construct or self._callable, self._args, self._kwargs, self.compute.options.get("runtime_env")
 
     def step(
@@ -103,13 +103,16 @@ class Function:
             fn = partial(_attempt_async if awaits else _attempt, fn, skipper)
         args = self._args
         kwargs = self._kwargs
-        # not map(), which a StopIteration of the function would end in silence
+        # With map(), a StopIteration from the function would silently end the iteration.
         results = (fn(each, *args, **kwargs) for each in inputs)
         return awaited(results) if awaits else results
 
 
 def _attempt(fn: Callable[..., Any], skipper: Skipper, /, *args: object, **kwargs: object) -> Any:
-    """A generator runs to its end first, so that nothing is kept of one that fails."""
+    """Calls a function, and returns a `Failure` if it raises an exception.
+
+    A generator is run to its end first, so that a generator that fails contributes no items.
+    """
     try:
         result = fn(*args, **kwargs)
         return iter([_snapshot(item) for item in result]) if isinstance(result, Iterator) else result
@@ -161,15 +164,15 @@ def _snapshot(value: Any) -> Any:
         return value
     try:
         return copy.deepcopy(value)
-    except (TypeError, copy.Error):  # cloudpickle can serialize some objects that cannot be copied
+    except (TypeError, copy.Error):  # cloudpickle can serialize some objects that cannot be copied.
         return value
 
 
 def awaited(calls: Iterator[Any]) -> Iterator[Any]:
-    """Yields the results of coroutines or async generators in order, with several under way."""
+    """Runs several coroutines or async generators concurrently, and yields their results in order."""
     import asyncio
 
-    if not hasattr(_loops, "loop"):  # it stays, since an instance may keep connections that belong to it
+    if not hasattr(_loops, "loop"):  # The loop is reused, because an instance may keep connections that belong to it.
         _loops.loop = asyncio.new_event_loop()
     loop = _loops.loop
     pending: deque[asyncio.Task[Any]] = deque()
@@ -196,7 +199,7 @@ def _calls(
 ) -> Iterator[tuple[Block, RoundTrip, Any]]:
     """Yields each batch with the function's result, which is a `Failure` if the batch is left out.
 
-    If a divisible batch fails, the function is called for both halves, until the rows that fail are found.
+    If a divisible batch fails, it is halved repeatedly until the failing rows are found.
     """
     under_way: deque[tuple[Block, RoundTrip]] = deque()
 
@@ -235,10 +238,10 @@ def map_batches(
                 block = trip.result(batch)
             except ValueError as error:
                 raise ValueError(f"{function.name} did not return a batch: {error}") from None
-            # A small block waits for others, and must not keep its input in the object store's memory meanwhile.
+            # A small block is buffered until others join it. It must not pin its input in the object store meanwhile.
             yield tables.detached(block) if block.nbytes < context.block_bytes // 2 else block
-        tally.add(len(given) if is_generator else 0)  # A generator works while it is read.
-        del given, trip  # or they would stay in memory during the next call
+        tally.add(len(given) if is_generator else 0)  # A generator does its work only while it is read.
+        del given, trip  # Otherwise they would stay in memory during the next call.
 
 
 def map_groups(
@@ -261,8 +264,8 @@ def _groups(keys: Sequence[str], blocks: Iterable[Block]) -> Iterator[Block]:
 
 
 def map_rows(function: Function, flatten: bool, blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
-    """Calls a function for each row. It returns a row, or with ``flatten`` any number."""
-    count = 1  # grows as far as the size of the rows allows
+    """Calls a function for each row. The function returns one row, or any number of rows with ``flatten``."""
+    count = 1  # The number of rows per block. It grows as far as the size of the rows allows.
     tally = Intake.take_tally(blocks)
     for given in blocks:
         sources: list[int] = []
@@ -319,7 +322,7 @@ def filter_rows(function: Function, blocks: Iterable[Block], context: TaskContex
 def add_column(
     function: Function, name: str, batch_format: BatchFormat, blocks: Iterable[Block], context: TaskContext
 ) -> Iterator[Block]:
-    """Adds what a function returns for each batch as a column: a value for each row, or one for all."""
+    """Adds a function's result for each batch as a column. The result is one value per row, or one for all rows."""
     begin = partial(RoundTrip, batch_format=batch_format, arrow_types=context._has_arrow_frames)
     # An async function gets one block at a time, because blocks are large.
     calls = (call for each in filter(len, blocks) for call in _calls(function, [each], begin, context._skipper))

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _UPDATE_S = 1.0
 _BLOCKED_SHARE = 0.25
-"""A stage asks for more workers if its input has waited for one during this part of the time."""
+"""A stage asks for more workers if its input has waited for a worker for at least this fraction of the time."""
 
 
 def _need(compute: Compute, count: int) -> Need:
@@ -67,7 +67,7 @@ class Growth:
         return bool(self.present.obstacle())
 
     def update(self, stages: Sequence[Stage], tasks_hold_cpus: bool) -> bool:
-        """States the demand of the stages, and lets them use the nodes that have joined.
+        """Sends the demand of the stages to the autoscaler, and lets them use the nodes that have joined.
 
         Reports whether a stage may have more workers.
         """
@@ -84,7 +84,7 @@ class Growth:
         grown = False
         for stage in stages:
             stage.blocked_s = 0.0
-            # The stage keeps what it has gained from other stages, or has lost to them.
+            # Only the gain is added, so that earlier moves of workers between stages stay in effect.
             if (gain := self.present.width(stage.compute) - stage.share_width) > 0:
                 stage.share_width += gain
                 stage.workers.resize(stage.workers.size_max + gain)
@@ -97,7 +97,8 @@ class Growth:
         size = stage.workers.size_max
         wanted = min(self.possible.width(compute), max(2 * size, compute.pool.min_size if compute.pool else 0))
         if not compute.needs() and (compute.pool or not tasks_hold_cpus):
-            return _need(compute, wanted)  # Its workers use CPUs that count as free.
+            # The stage's workers reserve no CPUs, so the CPUs that they use count as free.
+            return _need(compute, wanted)
         return _need(compute, wanted - max(size, self.present.width(compute)))
 
     def close(self) -> None:

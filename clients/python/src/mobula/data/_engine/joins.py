@@ -1,4 +1,4 @@
-"""Joins: by an exchange of both sides, or by a broadcast of a small side to the tasks of the other."""
+"""Joins, which either exchange both sides or broadcast a small side to the tasks of the other side."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ LEFT, RIGHT = 0, 1
 _BROADCAST_BLOCKS_MAX = 8  # limits.md: dataBroadcastBlocks
 """The size of the largest side that is broadcast, in blocks. A run's budget has room for four blocks for each CPU."""
 _HASHED_BLOCKS_MAX = 1  # limits.md: dataHashedBlocks
-"""The same for keys without slots in their `Index`, which are hashed again for each block of the other side."""
+"""The same limit for keys whose `Index` has no slots. Such keys are hashed again for each block of the other side."""
 _ENCODED_VALUES_MAX = 1 << 16
-"""Each block of the result has the whole dictionary of an encoded column."""
+"""The largest dictionary of an encoded column. It is limited because each block of the result contains all of it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Join:
     """Joins two blocks. The rows of the result are in the order of their keys.
 
-    ``also_equal`` has pairs of columns, one from each side, that must be equal too. Unlike a pair of keys, both stay in
-    the result.
+    ``also_equal`` has pairs of columns, one from each side, that must be equal too. Both columns of such a pair stay in
+    the result, whereas only one of a pair of keys does.
     """
 
     how: JoinType
@@ -65,12 +65,12 @@ class Join:
 
     @property
     def only_filters(self) -> bool:
-        """Whether the result is some rows of one side."""
+        """Whether the result is a subset of the rows of one side."""
         return self.how.endswith(("semi", "anti"))
 
     @property
     def streamable_sides(self) -> tuple[int, ...]:
-        """The sides for which the result is that of joining each of their rows by itself."""
+        """The sides whose rows can be joined one at a time without changing the result."""
         if self.how == "inner":
             return LEFT, RIGHT
         return () if self.how == "full_outer" else (LEFT,) if self.how.startswith("left") else (RIGHT,)
@@ -130,7 +130,7 @@ class Join:
         lefts, rights = matches.pairs(
             all_left=self.how in ("left_outer", "full_outer"), all_right=self.how in ("right_outer", "full_outer")
         )
-        del matches  # or it would stay in memory beside the result
+        del matches  # Otherwise it would stay in memory beside the result.
         left = left.take(lefts)
         right = right.take(rights)
         if self.how == "full_outer":
@@ -142,7 +142,7 @@ class Join:
 
 @contextmanager
 def _naming_keys(orders: Sequence[Order], sides: Sequence[Block]) -> Generator[None, None, None]:
-    """Puts the columns of both sides into an error about the types of a key, which `Order.keys` names by its place."""
+    """Adds the column names of both sides to an error about a key's types. `Order.keys` names keys only by position."""
     try:
         yield
     except ValueError as error:
@@ -164,7 +164,7 @@ def _coalesced(first: Column, second: Column) -> Column:
 
 
 def _with_keys(block: Block, order: Order) -> Block:
-    """Gives keys to a side that had no row to show its columns."""
+    """Adds empty key columns to a side whose columns are unknown because it had no rows."""
     return block if block.num_columns else tables.table({name: pa.nulls(0) for name in order.names})
 
 
@@ -182,7 +182,7 @@ class Joined(ByKey):
 
 
 class _Held(Node):
-    """Blocks that a run has stored, for one reader. It releases each block that it hands on.
+    """Blocks that a run has stored for a single reader. Each block is released when it is passed on.
 
     Attributes:
         names: the columns of the blocks. There are none if the types of the blocks conflict.
@@ -209,11 +209,11 @@ class _Held(Node):
 
 
 class BroadcastJoin(Node):
-    """A join that runs the side ``small`` first, in which the tasks of the other side then look up their rows.
+    """A join that computes the side ``small`` first. The tasks of the other side then look up their rows in it.
 
-    ``streamed_names`` are the columns of the other side, if all its blocks have one schema. Without them, its blocks
-    are stored first, to give them one. If ``small`` is large after all, an inner join tries the other side. If no side
-    can be broadcast, the node becomes the exchange ``joined``.
+    ``streamed_names`` are the columns of the other side, if all its blocks have the same schema. If it is None, those
+    blocks are stored first and given a common schema. If ``small`` turns out to be large, an inner join tries to
+    broadcast the other side. If neither side can be broadcast, the node falls back to the exchange ``joined``.
     """
 
     def __init__(self, joined: Joined, small: int, streamed_names: Sequence[str] | None) -> None:
@@ -261,7 +261,7 @@ class BroadcastJoin(Node):
         try:
             orders = join.orders(*names)
             origins = join.origins(*names)
-        except ValueError:  # which the exchange raises, unless there are no rows
+        except ValueError:  # The exchange raises the same error, unless there are no rows.
             return None
         order = orders[side]
         needs_slots = small.nbytes > _HASHED_BLOCKS_MAX * run.block_bytes

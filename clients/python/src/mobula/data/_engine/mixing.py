@@ -13,9 +13,9 @@ from mobula.data._progress.tracker import Total, combined
 
 
 class MixStoppingCondition(enum.StrEnum):
-    """What `Dataset.mix` does when the next block is due from a dataset that has no more rows.
+    """What `Dataset.mix` does when the next block should come from a dataset that has no more rows.
 
-    It stops, or continues with the other datasets.
+    It either stops or continues with the other datasets.
     """
 
     STOP_ON_SHORTEST = enum.auto()

@@ -1,4 +1,4 @@
-"""What flows between the nodes of a plan."""
+"""Parts and work, which the nodes of a plan pass to each other."""
 
 from __future__ import annotations
 
@@ -28,13 +28,15 @@ _NOT_RECONSTRUCTED = (
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """Rows of a stored block: all of them if ``start`` is None. Within an exchange, ``partition`` says where they go.
+    """A range of rows of a stored block, or the whole block if ``start`` is None.
 
     Attributes:
-        origin: what input a task computed the block from. Then ``ref`` holds an Output, and otherwise the block itself.
+        partition: the partition that the rows go to, within an exchange.
+        origin: the input from which a task computed the block. If it is set, ``ref`` holds an Output. Otherwise
+            ``ref`` holds the block itself.
         stored_rows: how many rows a reconstructed block must have, once the run relies on that number.
         is_converted: the block is stored with another schema, and gets ``schema`` when it is loaded.
-        null_columns: those without values, whose types do not count when schemas are unified.
+        null_columns: the columns without values, whose types do not count when schemas are unified.
         category_lists: the names of ordered columns, each with the categories that it gets when the block is loaded.
     """
 
@@ -76,7 +78,7 @@ class Part:
         try:
             block = mobula.get(self.ref)
         except ObjectLostError as error:
-            if self.origin is not None:  # the runtime does not pass on the error of a task that reconstructs a block
+            if self.origin is not None:  # The runtime does not pass on the error of a task that reconstructs a block.
                 error.add_note(_NOT_RECONSTRUCTED)
             raise
         if self.origin is not None:
@@ -97,11 +99,11 @@ class Part:
         return block
 
     def with_schema(self, schema: pa.Schema) -> Part:
-        """Returns the same rows with a schema that holds them."""
+        """Returns the same rows with another schema, which must be able to represent them."""
         return self if schema == self.schema else replace(self, schema=schema, is_converted=True)
 
     def counted(self) -> Part:
-        """Returns the part for a node that relies on its number of rows."""
+        """Returns a part that verifies its row count when it is loaded, for a node that relies on that count."""
         return self if self.origin is None or self.stored_rows is not None else replace(self, stored_rows=self.rows)
 
     def slice(self, start: int, stop: int) -> Part:
@@ -117,13 +119,12 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """What makes blocks when a task calls it.
+    """A function that a task calls to make blocks.
 
-    ``rows`` is how many it will make, if that is known; it is best run where ``near`` lies.
-
-    If it is not ``repeatable``, a second call may make other rows, and a task that resumes verifies the rows that it
-    skips. ``make`` may give a `Layout` before its blocks. ``share`` estimates its part of the stage's whole input, and
-    is 0 if that is not known.
+    ``rows`` is the number of rows that it will make, if that is known. It is best run on the node that stores ``near``.
+    If it is not ``repeatable``, a second call may make different rows, so a task that resumes verifies the rows that it
+    skips. ``make`` may give a `Layout` before its blocks. ``share`` is its estimated fraction of the stage's whole
+    input, or 0 if that is unknown.
     """
 
     make: Callable[[], Iterable[Block]]
@@ -142,9 +143,10 @@ def gather(parts: Sequence[Part]) -> Block:
 
 
 def gathered(parts: Sequence[Part]) -> list[Layout | Block]:
-    """Is `gather` as the function of a Work.
+    """Calls `gather`, and returns the result in the form that a Work needs.
 
-    A reconstructed block of another length has other rows at the same positions.
+    The layout is the block's length, because a reconstructed block of another length has different rows at the same
+    positions.
     """
     block = gather(parts)
     return [Layout(len(block)), block]
@@ -156,7 +158,7 @@ def count_rows(parts: Iterable[Part]) -> int:
 
 
 def _unified(parts: Sequence[Part]) -> pa.Schema | None:
-    """Returns the schema that holds the rows of all parts, or None if their types conflict."""
+    """Returns the schema that can represent the rows of all parts, or None if their types conflict."""
     parts = [part for part in parts if part.rows] or parts
     if all(part.schema == parts[0].schema for part in parts):
         return parts[0].schema if parts else None
@@ -167,7 +169,10 @@ def _unified(parts: Sequence[Part]) -> pa.Schema | None:
 
 
 def common_schema(parts: Sequence[Part]) -> pa.Schema | None:
-    """Returns a schema that holds the rows of all parts, else that of the first; None if they have no columns."""
+    """Returns a schema for the rows of all parts, or the first part's schema if their types conflict.
+
+    It returns None if the parts have no columns.
+    """
     parts = [part for part in parts if part.rows] or [part for part in parts if len(part.schema)]
     return (_unified(parts) or parts[0].schema) if parts else None
 
@@ -179,9 +184,9 @@ def with_one_schema(parts: Sequence[Part]) -> list[Part]:
 
 
 def with_schema_so_far(parts: Iterable[Part]) -> Iterator[Part]:
-    """Yields each part with the schema that holds it and all earlier parts, unless their types conflict.
+    """Yields each part with a schema that covers it and all earlier parts, unless their types conflict.
 
-    Warns once if that schema grows.
+    Warns once if that schema gets wider.
     """
     so_far: unify.BlockSchema | None = None
     has_warned = False
@@ -202,7 +207,7 @@ def with_schema_so_far(parts: Iterable[Part]) -> Iterator[Part]:
 
 
 def _widening(earlier: unify.BlockSchema, schema: pa.Schema) -> str | None:
-    """Says how rows with an earlier schema would differ with a wider one, if they would."""
+    """Describes how a wider schema differs from the schema of earlier rows. Returns None if it does not."""
     known = earlier.known_types()
     for field in schema:
         if field.name not in earlier.schema.names:
@@ -215,14 +220,14 @@ def _widening(earlier: unify.BlockSchema, schema: pa.Schema) -> str | None:
 
 
 class Slicer:
-    """Hands out the rows of parts in portions, and pulls no more parts than that takes."""
+    """Returns the rows of parts in portions, and pulls only as many parts as it needs."""
 
     def __init__(self, parts: Iterable[Part]) -> None:
         self._parts: Iterator[Part] = iter(parts)
         self._rest: deque[Part] = deque()
 
     def take(self, rows: int) -> list[Part]:
-        """Returns the next rows: so many, or all that are left."""
+        """Returns the next ``rows`` rows, or all remaining rows if there are fewer."""
         taken = []
         while rows and (part := self._rest.pop() if self._rest else next(self._parts, None)):
             if part.rows > rows:

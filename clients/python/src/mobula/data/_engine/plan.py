@@ -1,4 +1,4 @@
-"""The nodes of a plan that hand rows on as they come. Nodes never change: an operator makes a new one."""
+"""The nodes of a plan that pass rows on as they arrive. Nodes are immutable, so each operator makes a new node."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ from mobula.data._progress.tracker import Forecast, Total, combined
 
 
 class Node:
-    """An operator with its inputs. It ``varies`` if it is meant to give other rows, or another order, in each run.
+    """An operator with its inputs.
 
-    It ``has_stage`` if tasks run under its name.
+    ``varies`` is true if it is meant to give different rows or a different order in each run. ``has_stage`` is true if
+    tasks run under its name.
     """
 
     name: str
@@ -32,18 +33,18 @@ class Node:
     has_stage = False
 
     def parts(self, run: Run) -> Iterator[Part]:
-        """Yields the node's blocks, stored."""
+        """Yields the node's output as stored blocks."""
         raise NotImplementedError
 
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
-        """Returns the node's work for the tasks that will apply some steps to it.
+        """Returns the node's work, so that the tasks that apply ``steps`` can also make its blocks.
 
-        It returns None if its blocks are better stored first.
+        It returns None if it is better to store the blocks first.
         """
         return None
 
     def settled(self, run: Run) -> Node:
-        """Returns the node that does this one's work in a run. To choose it, it may run some of its inputs."""
+        """Returns the node that does this node's work in a run. It may run some of its inputs to make that choice."""
         return self
 
     def prepare(self, run: Run) -> None:
@@ -59,7 +60,7 @@ class Node:
         return tracker.output() if tracker else self.planned_total(run)
 
     def planned_total(self, run: Run) -> Total | None:
-        """Is `total` for a node that has no stage of its own, or none yet.
+        """Implements `total` for a node that has no stage of its own, or whose stage has not started.
 
         By default a node gives as many rows as its first input.
         """
@@ -70,15 +71,15 @@ class Node:
         return None
 
     def narrowed(self, names: Sequence[str]) -> Node:
-        """Returns a node for a reader of these columns only, which may leave out others."""
+        """Returns a node for a reader that needs only these columns. That node may leave out other columns."""
         return self
 
     def shortened(self, rows: int) -> Node:
-        """Returns a node for a reader of so many rows only, which may leave out later ones."""
+        """Returns a node for a reader that needs only the first ``rows`` rows. That node may leave out later rows."""
         return self
 
     def with_inputs(self, inputs: Sequence[Node]) -> Self:
-        """Returns the same operator with other inputs, which must be as good as its own for its reader."""
+        """Returns the same operator with other inputs. For its reader, they must be equivalent to the current ones."""
         if all(new is old for new, old in zip(inputs, self.inputs, strict=True)):
             return self
         node = copy.copy(self)
@@ -103,12 +104,12 @@ class Node:
 
 
 class Producer(Node):
-    """A node whose blocks tasks make, which can be those of the next stage."""
+    """A node whose blocks are made by tasks. These can be the tasks of the next stage."""
 
     has_stage = True
 
     def work(self, run: Run) -> Iterable[Work]:
-        """Returns what makes the node's blocks."""
+        """Returns the work that makes the node's blocks."""
         raise NotImplementedError
 
     def offer(self, run: Run, steps: Sequence[Step]) -> Iterable[Work] | None:
@@ -126,14 +127,14 @@ class Producer(Node):
 
 
 def loading(parts: Sequence[Part]) -> Work:
-    """Returns the work that makes one block of parts."""
+    """Returns the work that loads parts into one block."""
     return Work(partial(gathered, parts), count_rows(parts), parts[0].ref if parts else None)
 
 
 def bundled(work: Iterable[Work], rows: int) -> Iterable[list[Work]]:
-    """Returns work in portions of at least so many rows, as far as their number is known.
+    """Groups work into bundles of at least ``rows`` rows, as far as the row counts are known.
 
-    A list gives a list, which tells the number of tasks.
+    If ``work`` is a list, so is the result, and its length is the number of tasks.
     """
     return list(_bundles(work, rows)) if isinstance(work, list) else _bundles(work, rows)
 
@@ -153,7 +154,7 @@ def _bundles(work: Iterable[Work], rows: int) -> Iterator[list[Work]]:
 
 
 class Stored(Node):
-    """Blocks that are there."""
+    """Blocks that are already stored."""
 
     name = "Blocks"
 
@@ -176,7 +177,7 @@ class Stored(Node):
 class Map(Node):
     """Steps that run in one task.
 
-    With ``whole``, each task gets the work of the input as it is, whatever the resources.
+    With ``whole``, each task gets the input's work unchanged, even if the input asks for other resources.
     """
 
     has_stage = True
@@ -231,9 +232,9 @@ class Map(Node):
 
 
 def then(node: Node, steps: Sequence[Step], compute: Compute = DEFAULT) -> Map:
-    """Returns the node that applies steps after another.
+    """Returns the node that applies steps to the output of another node.
 
-    They run in the same tasks, unless they need other resources or more rows.
+    The steps run in that node's tasks, unless they need other resources or more rows.
     """
     if isinstance(node, Map):
         rides_along = steps[0].light and compute == DEFAULT
@@ -259,7 +260,7 @@ class Limit(Node):
         while (part := next(parts, None)) and part.rows < missing:
             missing -= part.rows
             yield part.counted()
-        del parts  # which ends the stages before this one
+        del parts  # This ends the stages before this node.
         if part:
             yield part.slice(0, missing)
 
@@ -275,7 +276,7 @@ class Limit(Node):
         return self._source.schema()
 
     def rebuilt(self, change: Callable[[Node], Node]) -> Limit:
-        """Returns the limit of a changed source, which is shortened anew."""
+        """Applies ``change`` to the source, and returns a new limit, which shortens the changed source."""
         return Limit(change(self._source), self.limit)
 
     def shortened(self, rows: int) -> Node:
@@ -307,7 +308,7 @@ class Union(Node):
         schemas = [source.schema() for source in self.inputs]
         try:
             return None if any(schema is None for schema in schemas) else unify.common_schema(schemas)
-        except ValueError:  # the rows can still be read one block at a time
+        except ValueError:  # The rows can still be read one block at a time.
             return None
 
 

@@ -1,4 +1,4 @@
-"""Positions in the input of a task, which say what input a block was computed from."""
+"""Positions in the input of a task. They identify the input from which a block was computed."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from mobula.data._lazy import pa
 
 
 class Position(NamedTuple):
-    """How far a task has come. Two attempts of a task that reach equal positions can continue each other.
+    """How far a task has come. One attempt can continue from another if both reach the same position.
 
     Attributes:
         input_rows: all output for this many input rows has been given.
-        input_checksum: of the input that was read, if its source may give other rows when it is read again, and of each
-            `Layout` in it.
+        input_checksum: the checksum of each `Layout` in the input that was read. It also covers the rows if the source
+            may give different rows when it is read again.
         output_rows: how many rows were given for those input rows, if the task has a row limit.
-        partial_checksum: of the output that was given beyond those input rows, or None if there is none.
+        partial_checksum: the checksum of the output that was given beyond those input rows, or None if there is none.
     """
 
     input_rows: int = 0
@@ -36,8 +36,8 @@ class Position(NamedTuple):
 class Origin(NamedTuple):
     """The positions of a task before and after it gave a block.
 
-    ``skipped`` is a checksum of the bad rows that are reported with the block. An attempt in which other rows have
-    failed has other rows in that block.
+    ``skipped`` is a checksum of the bad rows that are reported with the block. If different rows fail in another
+    attempt, that attempt's block has different rows.
     """
 
     start: Position
@@ -48,7 +48,7 @@ class Origin(NamedTuple):
 class Output(NamedTuple):
     """A block as a task stores it.
 
-    Lineage reconstruction may store another block under the same ref, which the origin reveals.
+    Lineage reconstruction may store a different block under the same ref. The origin makes that detectable.
     """
 
     origin: Origin
@@ -57,12 +57,10 @@ class Output(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """A checksum of what decides which rows stand where in the next blocks of a task's input.
+    """A checksum of the data that determines the positions of the rows in the next blocks of a task's input.
 
-    An example is the keys that they were sorted by.
-
-    Those blocks come from stored blocks, which lineage reconstruction may replace. Attempts with different layouts
-    cannot continue each other.
+    An example of such data is the keys by which the rows were sorted. The blocks come from stored blocks, which lineage
+    reconstruction may replace. An attempt cannot continue from an attempt with a different layout.
     """
 
     checksum: int

@@ -40,7 +40,7 @@ def aggregated(
 
 
 class _Merge(ByKey):
-    """The results for states. Without any group it still has its columns, which a later join needs."""
+    """Merges aggregation states into results. The output has its columns even without groups, as a later join needs."""
 
     def __init__(self, states: Node, keys: Sequence[str], aggregations: Sequence[Aggregation], partitions: int) -> None:
         combine = partial(_results, keys, aggregations)
@@ -51,7 +51,7 @@ class _Merge(ByKey):
         work = super().work(run)
         if (first := next(work, None)) is not None:
             yield first
-            del first  # or its input would stay in the object store
+            del first  # Otherwise its input would stay in the object store.
             yield from work
         elif self._names:
             yield Work(partial(_without_rows, self._names), 0)

@@ -1,4 +1,4 @@
-"""One run of a plan: what it may use of the cluster, and its stages."""
+"""One run of a plan, with its stages and its share of the cluster."""
 
 from __future__ import annotations
 
@@ -35,14 +35,15 @@ if TYPE_CHECKING:
 logger = logging.getLogger("mobula.data")
 
 _STORE_SHARE = 4  # limits.md: dataStoreDivisor
-"""A run's budget is this part of the object stores."""
+"""A run's budget is the total size of the object stores divided by this number."""
 _BLOCK_BYTES_MIN = 256 << 10
-"""Well above the 100 KiB up to which a value is kept in the node's own memory, from where it cannot move to disk."""
+"""This is well above 100 KiB. Values up to that size are kept in the node's own memory, and cannot spill to disk."""
 _PATIENCE_S = 60.0
 _ELASTIC_INTERVAL_S = 0.2
 _PLANNED_WIDTH_MAX = 64
-"""Input is divided for at most this many workers on nodes that have not joined, so that a small dataset does not get
-tiny blocks.
+"""Input is divided for at most this many workers on nodes that have yet to join.
+
+Without this limit, a small dataset would get tiny blocks.
 """
 
 
@@ -61,13 +62,13 @@ class Epoch:
 
 
 class Run:
-    """A run. It belongs to the thread that pulls from it.
+    """One run of a plan. It belongs to the thread that reads its output.
 
     Attributes:
         cpus: how many CPUs it may keep busy.
         widest: the most tasks or actors that one of its stages is expected to have at a time.
         block_bytes: the size of blocks, such that the budget has room for four of them for each CPU.
-        stages: those that have begun and not ended.
+        stages: the stages that have begun and not ended.
         bad_rows: counts the rows that have failed and are left out.
         epoch: decides the seeds, if the run is a pass of an iterator whose position can be saved.
         progress: publishes and shows its figures.
@@ -155,18 +156,18 @@ class Run:
         return Tasks(name, steps, compute.options, width, cpus)
 
     def cpu_policy(self, compute: Compute) -> CpuPolicy:
-        """Returns what decides whether the tasks of a new stage reserve a CPU."""
+        """Returns the policy that decides whether the tasks of a new stage reserve a CPU."""
         return self._cpu_policy.for_stage(compute)
 
     def share_bytes(self) -> int:
-        """Returns how much each stage may hold."""
+        """Returns how many bytes each stage may hold."""
         return self.stats.budget_bytes // max(1, len(self.stages))
 
     def wait(self, waiting: Stage, blocked: bool) -> None:
-        """Waits until a task of any stage has something that its stage would take, and has it taken.
+        """Waits until a task of any stage has output that its stage can take, and then lets the stages collect it.
 
-        If the waiting stage is ``blocked``, it has input for which no worker is free. The wait then also ends when it
-        gets another worker.
+        ``blocked`` means that the waiting stage has input for which no worker is free. In that case the wait also ends
+        when the stage gets another worker.
         """
         streams = {stage: stage.awaited() for stage in self.stages}
         awaited = [*chain.from_iterable(streams.values()), *(waiting.workers.awaited() if blocked else [])]
@@ -184,7 +185,7 @@ class Run:
             stage.collect()
 
     def _arrives(self, awaited: list[Any], busy: dict[Stage, int], blocked: Stage | None) -> bool:
-        """Reports whether a ref or a stream becomes ready, or the stages change, within the run's patience."""
+        """Reports whether a ref or a stream becomes ready, or the stages change, within `_PATIENCE_S` seconds."""
         interval_s = _ELASTIC_INTERVAL_S if self._growth.elastic else CHECK_S
         for _ in range(round(_PATIENCE_S / interval_s)):
             began = time.monotonic()
@@ -212,7 +213,7 @@ class Run:
             logger.warning(message, *args)
 
     def tolerates(self, name: str, error: Exception) -> bool:
-        """Counts the error of a task, and reports whether the run goes on without the rest of its rows."""
+        """Counts the error of a task, and reports whether the run continues without the task's remaining rows."""
         if isinstance(error, TooManyErroredRowsError):
             return False
         self._errors += 1
@@ -222,7 +223,11 @@ class Run:
         return True
 
     def release(self, workers: Workers, at_once: bool) -> None:
-        """Ends what workers still run. An iterator may be dropped after its session has ended, and they with it."""
+        """Stops the workers.
+
+        It does nothing if the session has ended, because the workers ended with it. An iterator may be dropped that
+        late.
+        """
         if process.session is successor(self._session):
             with contextlib.suppress(RayError):
                 workers.close(at_once)

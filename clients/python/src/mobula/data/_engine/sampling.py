@@ -1,7 +1,8 @@
-"""The nodes of a plan that draw lots.
+"""Operators that sample or shuffle rows.
 
-The lot of a row depends only on the seed and the row's number. So a seed gives the same rows in the same order however
-they are cut into blocks, on any cluster. Without a seed, each run draws one.
+Each row gets a random number, called its lot, that depends only on the seed and the row's number. A seed therefore
+gives the same rows in the same order on any cluster, however the rows are divided into blocks. Without a seed, each run
+chooses a random seed.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ Seed: TypeAlias = int | RandomSeedConfig | None
 
 
 class Purpose(enum.IntEnum):
-    """What numbers are drawn for. With the same seed, the numbers for different purposes are independent."""
+    """The use of random numbers. With the same seed, the numbers for different purposes are independent."""
 
     LOTS = 0
     COLUMN = 1
@@ -61,7 +62,7 @@ class Purpose(enum.IntEnum):
 
 
 class Seeds:
-    """The seeds of the runs of an operator. They ``vary`` unless each run gets the same."""
+    """The seeds for the runs of an operator. ``vary`` is false if every run gets the same seed."""
 
     def __init__(self, seed: Seed, purpose: Purpose = Purpose.LOTS) -> None:
         config = seed if isinstance(seed, RandomSeedConfig) else RandomSeedConfig(seed, reseed_after_execution=False)
@@ -94,7 +95,7 @@ class _Random(Node):
 
 
 class Sample(_Random, Producer):
-    """The rows whose lot is below a fraction."""
+    """Keeps the rows whose random number is below a fraction."""
 
     def __init__(self, source: Node, seed: Seed, fraction: float) -> None:
         super().__init__(source, seed)
@@ -109,7 +110,7 @@ class Sample(_Random, Producer):
         seed = self._seeds.draw(run.epoch)
         first_row = 0
         for part in self.inputs[0].parts(run):
-            # To count here what the task will keep lets the next stage fill its batches.
+            # Counting the rows that the task will keep lets the next stage fill its batches.
             rows = len(_chosen(seed, self._fraction, first_row, part.rows))
             yield Work(partial(_sampled, seed, self._fraction, first_row, part.counted()), rows, part.ref)
             first_row += part.rows
@@ -124,7 +125,7 @@ def _sampled(seed: int, fraction: float, first_row: int, part: Part) -> Iterator
 
 
 class Shuffle(_Random, Producer):
-    """The rows in the order of their lots."""
+    """Orders the rows by their random numbers."""
 
     name = "RandomShuffle"
 
@@ -142,7 +143,8 @@ class Shuffle(_Random, Producer):
 def _by_lot(seed: int, partitions: int, block: Block, first_row: int) -> Iterator[Block]:
     drawn = lots(seed, first_row, len(block))
     block = block.append_column(_LOT, columns.to_arrow(drawn))
-    places = (drawn * partitions).astype(np.min_scalar_type(partitions))  # which NumPy sorts by counting
+    # NumPy sorts small integer types with a counting sort.
+    places = (drawn * partitions).astype(np.min_scalar_type(partitions))
     for rows in np.split(np.argsort(places, kind="stable"), np.cumsum(np.bincount(places))[:-1]):
         yield tables.take(block, rows)
 
@@ -150,7 +152,7 @@ def _by_lot(seed: int, partitions: int, block: Block, first_row: int) -> Iterato
 def _in_order_of_lots(seed: int, block: Block) -> Block:
     if _LOT in block.column_names:
         drawn, block = columns.to_numpy(block.column(_LOT)), block.drop_columns(_LOT)
-    else:  # the only partition, which was not cut
+    else:  # There is only one partition, so `_by_lot` was not called.
         drawn = lots(seed, 0, len(block))
     return tables.take(block, np.argsort(drawn))
 
@@ -167,7 +169,7 @@ class ShuffleBlocks(_Random):
 
 
 class ShuffleBatches(_Random, Producer):
-    """The rows of each batch in the order of their lots. Without a size, each block is a batch."""
+    """Orders the rows of each batch by their random numbers. Without a size, each block is a batch."""
 
     name = "ShuffleBatches"
 

@@ -21,7 +21,7 @@ class SchemaCheck:
         self._has_warned = False
 
     def add(self, label: Label) -> None:
-        """Warns of the first block with another schema. Raises an error of Arrow if a column has no common type."""
+        """Warns about the first block with a different schema. Raises an Arrow error if a column has no common type."""
         if not label.rows:
             return
         # The type of a column without values is a guess. Tensors and Python objects can be joined with any values.

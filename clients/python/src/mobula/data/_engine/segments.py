@@ -1,11 +1,11 @@
 """Applies the steps of a task so that a retry can resume at a position in the task's input.
 
-A function may give other rows, or rows of another size, each time it runs. So the number of a block does not say which
-input it came from.
+A function may give different rows, or rows of a different size, each time it runs. The number of a block therefore does
+not identify the input that it came from.
 
-A task therefore passes its input through the steps in segments. At the end of a segment no step holds a row back, and
-the task's position is the number of input rows so far. A segment ends when some step has given half a block. Its length
-is a power of two, so that a function whose output varies a little is usually cut at the same rows.
+For this reason, a task passes its input through the steps in segments. At the end of a segment, no step has buffered
+rows, and the task's position is the number of input rows so far. A segment ends when some step has given half a block.
+Its length is a power of two, so that a function whose output varies a little is usually cut at the same rows.
 
 A segment can give more than one block. The positions between these blocks are not resumable, unless each input row
 gives one output row.
@@ -28,7 +28,7 @@ from mobula.data._errors import RecomputationError
 from mobula.data._progress.meter import Intake, Meter
 
 _ROWS_MIN = 16
-"""The shortest segment of a function of rows. An async function has this many calls under way."""
+"""The shortest segment for a function of single rows. An async function runs this many calls concurrently."""
 
 
 class _Input:
@@ -36,8 +36,9 @@ class _Input:
 
     Attributes:
         rows: how many rows were taken or skipped.
-        checksum: of the layouts of the rows that were read, and of the blocks themselves if they are verified.
-        partition: where an exchange sends the latest block.
+        checksum: the checksum of the layouts of the rows that were read, and of the blocks themselves if they are
+            verified.
+        partition: the partition to which an exchange sends the latest block.
     """
 
     def __init__(self, work: Sequence[Work], start: Position, skipper: Skipper | None) -> None:
@@ -47,7 +48,7 @@ class _Input:
         self.exhausted = False
         self._blocks = chain.from_iterable(each.make() for each in work)
         self._rest: Block | None = None
-        # they count once a row follows, so that the checksum depends only on the position
+        # A layout enters the checksum only when a row follows it, so the checksum depends only on the position.
         self._layouts: list[Layout] = []
         while self.rows < start.input_rows and not self.exhausted:
             self.take(start.input_rows - self.rows)
@@ -90,7 +91,7 @@ class _Input:
 
 
 class Segments:
-    """One attempt of a task. ``position`` is where the attempt stands after the blocks that it has given."""
+    """One attempt of a task. ``position`` is its position after the blocks that it has given so far."""
 
     def __init__(
         self, steps: Sequence[Step], work: Sequence[Work], context: TaskContext, start: Position, trail: Trail | None
@@ -111,14 +112,14 @@ class Segments:
         self._limit = min((step.rows_max for step in steps if step.rows_max is not None), default=None)
         # Without a step that resizes, each input block stays one block.
         self._block_bytes = context.block_bytes if any(step.resizes for step in steps) else 0
-        self._produced: list[int] = []  # bytes that each step has given in the current segment
+        self._produced: list[int] = []  # The bytes that each step has given in the current segment.
 
     def outputs(self) -> Iterator[tuple[Output, int]]:
         """Yields each block with its partition."""
         held: list[Block] = []
         held_bytes = 0
         rows = self.position.output_rows
-        reached: Position | None = None  # the position after the held blocks, if a segment ends there
+        reached: Position | None = None  # The position after the held blocks, if a segment ends there.
         # With a limit of 0 the first segment still runs, and gives a block that shows the columns.
         while not self._input.exhausted and (self._limit is None or rows < self._limit or not self._input.rows):
             for block in self._segment(rows):
@@ -130,7 +131,7 @@ class Segments:
                 held_bytes = held_bytes + size
                 rows = rows + len(block)
                 reached = None
-                del block  # or it would stay in memory while the next is made
+                del block  # Otherwise it would stay in memory while the next block is made.
             reached = Position(self._input.rows, self._input.checksum, 0 if self._limit is None else rows)
             if self._context._skipper is not None:
                 self._context._skipper.end_segment()
@@ -172,7 +173,7 @@ class Segments:
                 length *= 2
 
     def _give(self, held: list[Block], stop: Position | None) -> tuple[Output, int]:
-        """Empties a list of blocks into one."""
+        """Combines the held blocks into one output, and clears the list."""
         block = tables.compact(held)
         start = self.position
         held.clear()

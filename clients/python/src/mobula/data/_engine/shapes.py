@@ -13,7 +13,7 @@ from mobula.data._engine.effects import Assigns, Filters
 _PLAIN_TYPES = (bool, int, float, decimal.Decimal, str, bytes, datetime.date, datetime.datetime)
 _MIRRORED: dict[str, Operator] = {"==": "==", "!=": "!=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 _NEGATED: dict[Operator, Operator] = {"==": "!=", "!=": "==", "is_null": "is_not_null", "is_not_null": "is_null"}
-"""The other comparisons have no opposite, because each of them is false for NaN."""
+"""The other comparisons are missing because all of them are false for NaN, so none is the negation of another."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,10 +23,10 @@ class Shape:
     Attributes:
         reads: its columns, or None if it may read any.
         is_pure: its value depends on nothing but the row, and it runs none of the program's code.
-        column: the name of the column, if it is just that.
-        constant: the value, if it is one that a `Comparison` can have.
-        if_true: holds for each row for which it is true.
-        if_false: holds for each row for which it is false.
+        column: the name of the column, if the expression is a single column.
+        constant: the value, if the expression is a constant that a `Comparison` can have.
+        if_true: a condition that holds for each row for which the expression is true.
+        if_false: a condition that holds for each row for which the expression is false.
     """
 
     reads: frozenset[str] | None = None

@@ -12,7 +12,7 @@ from mobula.data.context import DataContext
 
 
 class Shares:
-    """What each operator may use of some nodes when the run starts.
+    """The resources of some nodes that each operator may use when the run starts.
 
     Attributes:
         usable: the amount of each resource that the run may use.
@@ -66,7 +66,8 @@ class Shares:
     def _room(self, compute: Compute, resource: str) -> float:
         """Returns how much of a resource a stage may use.
 
-        Actors keep what they have, so pools share what is left once all can run.
+        Actors never release their resources. The pools therefore share only the amount that remains after every
+        operator has enough to run.
         """
         users = [other for _, other in self._operators if resource in other.needs()]
         if not compute.pool or len(users) <= 1:

@@ -50,14 +50,14 @@ class Source:
         """Is called in each run before `pieces`. It may run a stage of its own."""
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
-        """Returns the smallest pieces that can be read by themselves, each with an estimate of its bytes.
+        """Returns the smallest pieces that can be read independently, each with an estimate of its bytes.
 
-        ``tasks`` is how many are wanted.
+        ``tasks`` is the desired number of pieces.
         """
         raise NotImplementedError
 
     def rows(self) -> int | None:
-        """Returns the number of rows, if that takes no reading of them."""
+        """Returns the number of rows, if it can be found without reading them."""
         return None
 
     def total(self) -> Total | None:
@@ -65,11 +65,14 @@ class Source:
         return None
 
     def schema(self) -> pa.Schema | None:
-        """Returns the schema, if that takes no reading of rows."""
+        """Returns the schema, if it can be found without reading rows."""
         return None
 
     def column_names(self) -> Sequence[str] | None:
-        """Returns the columns that each block has, if that takes no reading of rows. It may cost less than `schema`."""
+        """Returns the columns of every block, if they can be found without reading rows.
+
+        It may cost less than `schema`.
+        """
         return getattr(self.schema(), "names", None)
 
     def narrowed(self, names: Sequence[str]) -> Source:
@@ -80,7 +83,7 @@ class Source:
         return self
 
     def pruned(self, names: Sequence[str]) -> Source:
-        """Is `narrowed` for columns that the optimizer has chosen. They keep the types that they have without it."""
+        """Like `narrowed`, but for columns that the optimizer has chosen. Pruning does not change their types."""
         return self.narrowed(names)
 
     def encoded(self, names: Sequence[str]) -> Source:
@@ -96,7 +99,7 @@ class Source:
         return self
 
     def shortened(self, rows: int) -> Source:
-        """Returns a source that has so many of the first rows, and may leave out later ones."""
+        """Returns a source that has the first ``rows`` rows, and may leave out later ones."""
         return self
 
     def paths(self) -> list[str]:
@@ -104,12 +107,12 @@ class Source:
         return []
 
     def definition(self) -> Definition | None:
-        """Returns what decides the rows, or None if they can change unnoticed, as those of a database can."""
+        """Returns the definition of the rows, or None if they can change unnoticed, as in a database."""
         return None
 
 
 class Read(Node):
-    """Reads a source. ``blocks`` is how many the program wants; ``limit`` is how many rows anybody will take."""
+    """Reads a source. ``blocks`` is how many blocks the program wants. ``limit`` is the most rows that are needed."""
 
     has_stage = True
 
@@ -119,7 +122,7 @@ class Read(Node):
         self.compute = compute
         self._blocks = blocks
         self._limit = limit
-        self._pushed: tuple[str, ...] = ()  # describes what the optimizer has told the source
+        self._pushed: tuple[str, ...] = ()  # Descriptions of the optimizations that were pushed into the source.
         self.varies = source.varies
 
     def prepare(self, run: Run) -> None:
@@ -134,7 +137,7 @@ class Read(Node):
             bounds = tables.even_bounds(len(pieces), self._wanted(run))
         else:
             bounds = _bounds_by_size([max(1, size) for _, size in pieces], self._wanted(run), 2 * run.block_bytes)
-        # A task that gives few rows is not to read a whole block first.
+        # A task that needs only a few rows should not read a whole block first.
         block_bytes = run.block_bytes if self._limit is None else None
         all_bytes = sum(max(1, size) for _, size in pieces)
         repeatable = self.source.repeatable
@@ -151,7 +154,7 @@ class Read(Node):
 
     def offer(self, run: Run, steps: Sequence[Step]) -> list[Work] | None:
         work = self.work(run)
-        # The program's functions are worth all CPUs, even if there is one file.
+        # User functions should run on all CPUs, even if there is only one file.
         is_cheap = all(step.light or (self._pushed and _only_filters(step)) for step in steps)
         enough = self._blocks or (1 if is_cheap else run.width(self.compute))
         fills_batches = not any(step.batch_rows for step in steps) or all(each.rows is not None for each in work)
@@ -214,12 +217,12 @@ class Read(Node):
 
 
 def _only_filters(step: Step) -> bool:
-    """Reports whether a step is a filter with simple conditions, which takes less time than to store its input."""
+    """Reports whether a step is a filter with simple conditions. Such a filter is faster than storing its input."""
     return isinstance(effect := effect_of(step), Filters) and effect.is_pure and effect.condition is not None
 
 
 def _bounds_by_size(sizes: Sequence[int], tasks: int, task_bytes: int) -> list[int]:
-    """Returns where to cut pieces into about so many tasks, or more if those would be large."""
+    """Returns the bounds that divide pieces among about ``tasks`` tasks, or more if the tasks would be large."""
     target = min(task_bytes, sum(sizes) / tasks)
     bounds = [0]
     held = 0

@@ -1,4 +1,4 @@
-"""A stage: the tasks that apply the same steps, and their blocks until they are wanted."""
+"""A stage runs the tasks that apply the same steps, and holds their blocks until the reader takes them."""
 
 from __future__ import annotations
 
@@ -28,13 +28,15 @@ T = TypeVar("T")
 
 _AHEAD_OF_READER = 1.5
 _AHEAD_OF_STRAGGLER = 32
-"""How many tasks a stage has, in multiples of those that run at a time, while its first one has a block for the reader
-and while it has none.
+"""The most tasks that a stage keeps, as a multiple of the number that can run at once.
+
+`_AHEAD_OF_READER` applies while the first task has a block for the reader. `_AHEAD_OF_STRAGGLER` applies while it has
+none.
 """
 _HELD_BACK_BYTES_MAX = 128 << 20  # limits.md: dataBatchOutput
-"""How much output of one segment a stage holds back until the segment ends.
+"""The most output of one segment that a stage holds back until the segment ends.
 
-With a small budget it is half of the budget.
+If half of the run's budget is smaller, the limit is half of the budget.
 """
 
 
@@ -43,14 +45,14 @@ class _Task:
     work: Sequence[Work]
     context: TaskContext
     receiver: Receiver
-    key: str  # of the reports of its current stream
-    trail: str | None = None  # the key of its trail, once its retries have been used up
-    rows: int = 0  # counted up to its last resumable position
+    key: str  # The key of the progress reports of its current stream.
+    trail: str | None = None  # The key of its trail (deaths.py), once its retries have been used up.
+    rows: int = 0  # The rows counted up to its last resumable position.
     later_rows: int = 0
-    may_await_cpu: bool = False  # its current stream reserves a CPU, and has given nothing yet
+    may_await_cpu: bool = False  # Its current stream reserves a CPU, and has given nothing yet.
     has_ended: bool = False
-    is_resuming: bool = False  # it was started again, and its new stream has given nothing yet
-    bad_rows: list[BadRow] = field(default_factory=list)  # if they are handed on with its output
+    is_resuming: bool = False  # It was restarted, and its new stream has given nothing yet.
+    bad_rows: list[BadRow] = field(default_factory=list)  # Used only if bad rows are returned with the output.
 
     @property
     def parts(self) -> deque[Part]:
@@ -65,7 +67,7 @@ def run_stage(
     compute: Compute = DEFAULT,
     forecast: Forecast = NO_FORECAST,
 ) -> Iterator[Part]:
-    """Runs a task for each portion of work, and yields their blocks in the order of the work."""
+    """Runs a task for each bundle of work, and yields their blocks in the order of the work."""
     stage = Stage(run, name, steps, compute, forecast)
     if isinstance(work, Sequence):
         stage.progress.plan(work)
@@ -85,12 +87,13 @@ class Stage:
         self.stats = StageStats(name)
         self.needs = compute.needs()
         self.compute = compute
-        self.blocked_s = 0.0  # how long its input has recently waited for a free worker
+        self.blocked_s = 0.0  # How long its input has recently waited for a free worker.
         self._run = run
-        self._tasks: deque[_Task] = deque()  # in order, until all their parts are handed on
-        self._running: dict[Stream, _Task] = {}  # those that have not ended
+        self._tasks: deque[_Task] = deque()  # The tasks, in order. Each stays until all its parts are passed on.
+        self._running: dict[Stream, _Task] = {}  # The tasks that have not finished.
         self._choices: dict[str, str] = {}
-        # A task that pauses releases its CPU but keeps a GPU, say, for which a task of the next stage may wait.
+        # A paused task releases its CPU but keeps other resources, such as a GPU. A task of the next stage may be
+        # waiting for them.
         self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
         self._deaths = Deaths()
         gives_results = any(step.prepare for step in steps) and not any(step.summarizes for step in steps)
@@ -98,7 +101,7 @@ class Stage:
         steps = run.bad_rows.steps(steps)
         self.cpu_policy = run.cpu_policy(compute)
         self.workers = run.workers(name, steps, compute, self.cpu_policy)
-        self.share_width = self.workers.size_max  # its size without what has moved between the stages
+        self.share_width = self.workers.size_max  # Its size, ignoring workers moved between stages.
         self.progress = run.progress.track(self.stats, steps, forecast)
         run.stages.append(self)
 
@@ -111,7 +114,7 @@ class Stage:
             self.collect()
             wants_task = not exhausted and self._wants_task()
             if wants_task and following is None:
-                following = self._next_work(work)  # which may wait for the stages before this one
+                following = self._next_work(work)  # This may wait for earlier stages.
                 exhausted = following is None
             elif wants_task and following is not None and self.workers.has_room():
                 self._tasks.append(self._start(following, self.stats.tasks))
@@ -157,7 +160,8 @@ class Stage:
 
     def _takes_from(self, task: _Task) -> bool:
         first = self._tasks[0]
-        # A task that resumes may be queued at an actor behind later tasks, which therefore must not pause.
+        # A resumed task may be queued at an actor behind later tasks. Those tasks must not pause, or it would never
+        # run.
         return (not first.parts and (task is first or first.is_resuming)) or not self._may_pause or self._within_share()
 
     def awaited(self) -> list[Stream]:
@@ -165,7 +169,7 @@ class Stage:
         return [stream for stream, task in self._running.items() if self._takes_from(task)]
 
     def collect(self) -> None:
-        """Takes what has come and what there is room for. Raises the error of a task that failed."""
+        """Takes the output that has arrived, as far as there is room. Raises the error of a task that failed."""
         self._run.note_step()
         awaited = self.awaited()
         for stream in mobula.wait(awaited, num_returns=len(awaited), timeout=0)[0]:
@@ -191,7 +195,7 @@ class Stage:
                 self._fail(task, ref)
             elif receiver.is_complete:
                 self._end(task)
-            else:  # a retry gave fewer items than the stream already had
+            else:  # A retry gave fewer items than the stream already had.
                 self._resume(task)
             return
         task.is_resuming = task.may_await_cpu = False
@@ -222,7 +226,8 @@ class Stage:
         """Raises the error of a task, unless its worker has died and the task can continue."""
         try:
             mobula.get(result)
-        except (RayTaskError, TimeLimitExceededError):  # The function may have passed on the death of its own task.
+        # The function may have re-raised the death of a task that it started itself.
+        except (RayTaskError, TimeLimitExceededError):
             self._end(task)
             raise
         except DEATHS as error:
@@ -265,7 +270,7 @@ class Stage:
         self._submit(task, position)
 
     def restart_queued(self) -> None:
-        """Submits the tasks again that wait for a CPU which the program has not asked for."""
+        """Resubmits the tasks that are waiting for a CPU that the program did not ask for."""
         if self.compute.pool or "num_cpus" in self.compute.options:
             return
         for stream, task in list(self._running.items()):
@@ -275,7 +280,7 @@ class Stage:
                 self._resume(task)
 
     def close(self, *, at_once: bool = False) -> None:
-        """Ends the stage's tasks and actors, and drops its blocks."""
+        """Stops the stage's tasks and actors, and drops its blocks."""
         if self in self._run.stages:
             self._run.stages.remove(self)
             if at_once:
@@ -301,10 +306,10 @@ def _repeated(name: str, death: Exception) -> Exception:
 
 
 class UnorderedStage(Stage, Generic[T]):
-    """A stage that hands on the whole output of each task as soon as the task has finished.
+    """A stage that returns the whole output of each task as soon as the task has finished.
 
-    Its caller starts the tasks, and limits memory through their size. ``choices`` has those of earlier runs, and gets
-    those of the tasks.
+    The caller starts the tasks, and limits memory by choosing their size. ``choices`` contains the choices of earlier
+    runs, and the choices of the tasks are added to it.
     """
 
     def __init__(
@@ -316,11 +321,11 @@ class UnorderedStage(Stage, Generic[T]):
 
     @property
     def is_idle(self) -> bool:
-        """Whether all tasks have finished and were handed on."""
+        """Whether all tasks have finished and their output was returned."""
         return not self._started
 
     def start(self, tag: T, work: Sequence[Work], index: int) -> None:
-        """Starts a task with this index. Its workers must have room."""
+        """Starts a task with this index. The stage's workers must have room for it."""
         if not self.stats.tasks:
             self._run.stats.stages.append(self.stats)
         self._started.append((tag, self._start(work, index)))

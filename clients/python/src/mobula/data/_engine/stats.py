@@ -1,4 +1,4 @@
-"""What the stages of a run did, and what they hold."""
+"""Statistics about the work and the memory of a run's stages."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class StageStats:
-    """The figures of one stage. ``held_bytes`` are those of blocks that it has and has not handed on."""
+    """The statistics of one stage. ``held_bytes`` is the size of the blocks that it has not yet passed on."""
 
     name: str
     tasks: int = 0
@@ -19,16 +19,16 @@ class StageStats:
     held_bytes_max: int = 0
 
     def hold(self, change: int) -> None:
-        """Takes note of bytes that came, or went."""
+        """Records a change in the number of bytes held."""
         self.held_bytes += change
         self.held_bytes_max = max(self.held_bytes_max, self.held_bytes)
 
 
 @dataclass(slots=True)
 class RunStats:
-    """The figures of one run, of its stages in the order in which they got their first input.
+    """The statistics of one run. Its stages are listed in the order in which they got their first input.
 
-    ``wall_s`` is None while it goes on.
+    ``wall_s`` is None until the run has finished.
     """
 
     budget_bytes: int

@@ -30,15 +30,15 @@ from mobula.data._progress.reports import Channel, sender
 ITEMS_PER_BLOCK = 3
 
 _RESUMES_MAX = 8
-"""How often a task resumes at the same position. Each time follows a retry by the runtime, which has its own limit."""
+"""The most times that a task resumes at the same position. Each follows a runtime retry, which has its own limit."""
 
 
 class Label(NamedTuple):
-    """What the stage knows of a block without fetching it.
+    """The description of a block that a stage can read without fetching the block.
 
-    ``choices`` are those of the task's context. ``counted_rows`` is ``rows``, or the number of rows that the block
-    summarizes. ``bad_rows`` are those since the previous resumable position. Only the second label of a block that ends
-    at such a position has them.
+    ``choices`` comes from the task's context. ``counted_rows`` is ``rows``, or the number of rows that the block
+    summarizes. ``bad_rows`` are the bad rows since the previous resumable position. They are set only in the second
+    label of a block that ends at a resumable position.
     """
 
     origin: Origin
@@ -109,14 +109,15 @@ def run_steps(
             yield label._replace(bad_rows=skipper.take_settled()) if skipper and label.origin.stop.resumable else label
             began = now
             summarized = so_far or 0
-            del output, block  # or they would stay in memory while the next is made
+            del output, block  # Otherwise they would stay in memory while the next block is made.
     yield Ending(segments.position, skipper.take_settled() if skipper else ())
 
 
 class MapWorker:
-    """An actor of a pool. It keeps the steps, and with them the instance of the program's class.
+    """An actor of a pool. It keeps the steps, which include the instance of the program's class.
 
-    Its first call loads the steps. If that killed the process in the constructor, the actor would restart for ever.
+    The first call loads the steps. If the constructor loaded them and that killed the process, the actor would restart
+    for ever.
     """
 
     def __init__(self, stored: tuple[mobula.ObjectRef[Sequence[Step]]]) -> None:
@@ -131,16 +132,17 @@ class MapWorker:
             return self._loaded
 
     def prepare(self) -> None:
-        """Makes the instance.
+        """Creates the instance of the program's class.
 
-        This is not done by the constructor, so that the program gets its own exception and not a dead actor's.
+        The constructor does not do this, so that a failure raises the program's own exception instead of an error about
+        a dead actor.
         """
         for step in self._steps():
             if step.prepare:
                 step.prepare()
 
     def run(self, work: Sequence[Work], context: TaskContext, start: Position, channel: Channel) -> Iterator[Any]:
-        """Is `run_steps`."""
+        """Calls `run_steps` with the actor's steps."""
         yield from run_steps(self._steps(), work, context, start, channel)
 
 
@@ -148,11 +150,11 @@ class Receiver:
     """Turns the items of a task's streams into parts in which each input row counts exactly once.
 
     Parts after the last resumable position are held back, because a retry replaces them. If they exceed
-    ``held_bytes_max`` they are handed on all the same, and a retry must then give the same rows again.
+    ``held_bytes_max`` they are passed on anyway, and a retry must then give the same rows again.
 
     Attributes:
-        parts: those that can be handed on, in order.
-        bad_rows: those of the accepted input, which the stage has not taken.
+        parts: the parts that can be passed on, in order.
+        bad_rows: the bad rows of the accepted input that the stage has not yet taken.
         is_complete: the task has given all its blocks.
         is_broken: the stream does not continue the accepted blocks, so the task must `resume`.
     """
@@ -166,14 +168,14 @@ class Receiver:
         self._held_bytes_max = held_bytes_max
         self._position = self._resumable = Position()
         self._held: list[Part] = []
-        self._overflowed = False  # parts after the resumable position were handed on
+        self._overflowed = False  # Whether parts after the resumable position were passed on.
         self._resumes = 0
         self._label: Label | None = None
         self._block: mobula.ObjectRef[Any] | None = None
 
     def receive(self, ref: mobula.ObjectRef[Any]) -> Label | None:
         """Takes the next item of the stream. Returns the label of the block that the item completes, if any."""
-        if self.is_complete:  # the worker died after its last item, and the task ran again
+        if self.is_complete:  # The worker died after its last item, and the task ran again.
             return None
         if self._label is not None and self._block is None:
             self._block = ref
@@ -226,12 +228,12 @@ class Receiver:
         return sum(part.nbytes for part in self._held)
 
     def release(self) -> None:
-        """Lets the parts that are held back be handed on."""
+        """Moves the parts that are held back to ``parts``."""
         self.parts.extend(self._held)
         self._held.clear()
 
     def survives_death(self) -> bool:
-        """Reports whether the task can resume after its retries are used up. That does not count as a broken stream."""
+        """Reports whether the task can resume after its retries are used up. Resets the count of broken streams."""
         self._resumes = 0
         return not self._overflowed
 

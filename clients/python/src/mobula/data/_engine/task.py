@@ -1,4 +1,4 @@
-"""The steps that a task applies, and what they know of the task."""
+"""The steps that a task applies, and the context that they receive."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from mobula.data._engine.bad_rows import Skipper
 
 Unit: TypeAlias = Literal["any", "row", "block", "task"]
-"""What a step must see at once: nothing in particular, a row, a block or a batch, or all blocks of its task."""
+"""The input that a step needs at once: any amount, a row, a block or batch, or all blocks of its task."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class TaskContext:
     task_idx: int
     block_bytes: int
     choices: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
-    _skipper: Skipper | None = field(default=None, compare=False, repr=False)  # if the run skips bad rows
+    _skipper: Skipper | None = field(default=None, compare=False, repr=False)  # It is set if the run skips bad rows.
     _has_arrow_frames: bool = field(default=False, compare=False, repr=False)
 
 
@@ -51,17 +51,17 @@ class Step:
     """An operator as a task applies it to its blocks.
 
     Attributes:
-        apply: gives blocks for blocks.
-        batch_rows: how many rows a task should have at least.
-        keeps_rows: it gives one row for each, so a limit after it can as well stand before it.
+        apply: turns input blocks into output blocks.
+        batch_rows: the minimum number of rows that a task should get.
+        keeps_rows: it gives one output row for each input row, so a later limit can be moved before it.
         light: it runs none of the program's code, and is not worth a task of its own.
         prepare: is called when an actor starts.
         unit: unless it is "task", a task calls ``apply`` once for each segment of its input.
         resizes: it joins and cuts blocks to the size that the context asks for.
-        rows_max: the task ends when this step has given so many rows.
+        rows_max: the task ends when this step has given this many rows.
         summarizes: it gives a summary of its input, as a write does, so the rows of its stage are those that it
             receives.
-        fails_by: if the run skips bad rows, and the step fails for a block, it leaves out single rows or that block.
+        fails_by: whether single rows or the whole block are left out if the step fails and the run skips bad rows.
     """
 
     name: str
@@ -102,11 +102,11 @@ def _resize(blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
 
 
 RESIZE = Step("", _resize, keeps_rows=True, light=True, unit="any", resizes=True)
-"""Follows a step whose blocks may have any size."""
+"""The step that gives blocks the target size. It follows a step whose blocks may have any size."""
 
 
 def first_rows(rows: int) -> Step:
-    """Returns the step that ends a task when it has given so many rows."""
+    """Returns the step that stops a task after it has given ``rows`` rows."""
     return Step("", partial(_first_rows, rows), light=True, unit="any", rows_max=rows)
 
 

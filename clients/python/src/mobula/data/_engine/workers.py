@@ -1,4 +1,4 @@
-"""Who runs the tasks of a stage: any workers, or a pool of actors."""
+"""The workers that run the tasks of a stage: either ordinary tasks or a pool of actors."""
 
 from __future__ import annotations
 
@@ -58,11 +58,11 @@ class Workers(Protocol):
 
     @property
     def width(self) -> int:
-        """The most tasks that it has under way."""
+        """The most tasks that can be in flight at once."""
         ...
 
     def has_room(self) -> bool:
-        """Reports whether a task can be started now. It is asked only when there is work for one."""
+        """Reports whether a task can be started now. It is called only when there is work for a task."""
         ...
 
     def start(self, work: Sequence[Work], context: TaskContext, position: Position, channel: Channel) -> Stream:
@@ -74,21 +74,21 @@ class Workers(Protocol):
         ...
 
     def ended(self, stream: Stream) -> None:
-        """Takes note that a task has ended."""
+        """Records that a task has finished."""
         ...
 
     def awaited(self) -> list[mobula.ObjectRef[None]]:
-        """Returns what, beside the end of a task, makes room when it is ready."""
+        """Returns the refs that make room for a task when they become ready. A task that finishes makes room too."""
         ...
 
     def close(self, at_once: bool) -> None:
-        """Ends what still runs: at once, or soon."""
+        """Stops the work that is still running, either immediately or after a grace period."""
         ...
 
 
 def _remote_steps(name: str, imports: tuple[str, ...], options: Mapping[str, Any]) -> Any:
     remote: Any = mobula.remote
-    # A pause for the reader would count towards a time limit.
+    # A task with a time limit has no backpressure, because pausing for the reader would count towards the limit.
     function = remote(**({} if options.get("time_limit") else _AHEAD), **options)(run_steps)
     function._function_name = fitting_name(name)
     function._code.imports = imports
@@ -97,7 +97,7 @@ def _remote_steps(name: str, imports: tuple[str, ...], options: Mapping[str, Any
 
 @functools.lru_cache(maxsize=256)
 def _shared_remote_steps(name: str, imports: tuple[str, ...], /, **options: Any) -> Any:
-    """Spares a program that runs a dataset in a loop the definition of a function for each run."""
+    """Caches the remote function, so that a dataset that runs in a loop does not define one for each run."""
     return _remote_steps(name, imports, options)
 
 
@@ -119,7 +119,7 @@ class Tasks:
 
     def _function(self, reserves_cpu: bool) -> Any:
         if reserves_cpu not in self._functions:
-            # To name a strategy also keeps the tasks out of a placement group in which the reader runs.
+            # An explicit strategy also keeps the tasks out of a placement group in which the reader runs.
             defaults = (
                 {"scheduling_strategy": "DEFAULT"} if reserves_cpu else {"num_cpus": 0, "scheduling_strategy": "SPREAD"}
             )
@@ -169,7 +169,7 @@ class Tasks:
     def close(self, at_once: bool) -> None:
         ends = [stream._generator_ref for stream in self._running]
         _silence(ends)
-        self._running.clear()  # a task whose stream is dropped is held back no more
+        self._running.clear()  # Dropping a stream removes the backpressure from its task.
         if ends and at_once:
             _end(ends, 0)
         elif ends:
@@ -177,17 +177,17 @@ class Tasks:
 
 
 def _silence(results: Iterable[mobula.ObjectRef[Any]]) -> None:
-    """Keeps the errors of calls that are given up from being printed: most would repeat the one that ended the run."""
+    """Keeps the errors of abandoned calls from being printed. Most would repeat the error that stopped the run."""
     for result in results:
         result._session.failures.handled([result._id])
 
 
 def _end(tasks: Sequence[mobula.ObjectRef[int]], grace_s: float) -> None:
-    """Kills the tasks that do not end in time.
+    """Kills the tasks that do not finish in time.
 
-    To interrupt them could leave half an import of pandas in a worker that others use next.
+    Interrupting them instead could leave pandas partly imported in a worker that other tasks use next.
     """
-    # not mobula.wait, which would begin a session if this one has ended
+    # mobula.wait is avoided, because it would start a new session if this one has ended.
     session = tasks[0]._session
     ids = [task._id for task in tasks]
     with contextlib.suppress(RayError):
@@ -208,8 +208,8 @@ class _Member:
 class Pool:
     """Workers that are actors.
 
-    Only those that are ready get work, so one for which the cluster has no room holds nothing up. Up to
-    ``deaths_max`` actors in a row that fail while they start are replaced. A negative number means no limit.
+    Only actors that are ready get work, so an actor for which the cluster has no room delays nothing. Actors that fail
+    while they start are replaced, up to ``deaths_max`` times in a row. A negative number means no limit.
     """
 
     def __init__(
@@ -234,7 +234,7 @@ class Pool:
         self._depth: int = max(strategy.max_tasks_in_flight_per_actor, options.get("max_concurrency", 1))
         self._name = name
         self._deaths_max = deaths_max
-        self._deaths = 0  # since an actor last became ready
+        self._deaths = 0  # The deaths since an actor last became ready.
         self._members: list[_Member] = []
         for _ in range(min(strategy.initial_size, size_max)):
             self._grow()
@@ -273,7 +273,7 @@ class Pool:
         return [member for member in self._members[: self.size_max] if member.preparing is None]
 
     def _replaced(self, at: int, error: RayError) -> bool:
-        """Replaces a member that has failed while it started, and reports whether the limit has allowed that."""
+        """Replaces a member that failed while it started, if the limit allows that. Reports whether it was replaced."""
         self._deaths += 1
         if 0 <= self._deaths_max < self._deaths:
             return False
@@ -299,7 +299,7 @@ class Pool:
         if all(member.running for member in self._members):
             for _ in range(min(len(self._members), self.size_max - len(self._members))):
                 self._grow()
-        depth = 1 if self.awaited() else self._depth  # work is not queued at one actor while another is on its way
+        depth = 1 if self.awaited() else self._depth  # Work is not queued at one actor while another actor is starting.
         return any(len(member.running) < depth for member in self._ready())
 
     def start(self, work: Sequence[Work], context: TaskContext, position: Position, channel: Channel) -> Stream:
@@ -334,4 +334,4 @@ def _stop(member: _Member, at_once: bool) -> None:
     _silence([] if member.preparing is None else [member.preparing])
     _silence(stream._generator_ref for stream in member.running)
     if at_once or member.running or member.has_abandoned_call or member.preparing is not None:
-        mobula.kill(member.handle)  # the others end in good order when their handles are dropped
+        mobula.kill(member.handle)  # Idle actors exit normally when their handles are dropped.
