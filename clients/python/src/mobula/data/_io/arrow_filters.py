@@ -1,8 +1,9 @@
-"""The columns that an expression of Arrow reads, and the simple condition that it implies.
+"""Finds the columns that an Arrow expression reads, and the simple condition that it implies.
 
-Arrow can skip row groups by itself, but it then loses rows that have NaN. It has no functions that take an expression
-apart either. Its pickled form is a table, whose metadata lists the nodes in prefix order and whose columns hold the
-constants. If that form is not understood, nothing is known about the expression, and so nothing is skipped.
+Arrow can skip row groups by itself, but it then loses rows that have NaN. Arrow also has no functions for inspecting an
+expression, so this module reads the pickled form. That form is a table whose metadata lists the nodes in prefix order,
+and whose columns hold the constants. If the form is not understood, nothing is known about the expression, and nothing
+is skipped.
 """
 
 from __future__ import annotations
@@ -34,8 +35,8 @@ class Filter(NamedTuple):
     """What is known about an expression.
 
     Attributes:
-        columns: those that it reads, or None if it may read any.
-        condition: is true wherever the expression is, or None.
+        columns: the columns that it reads, or None if it may read any.
+        condition: a condition that is true wherever the expression is true, or None.
     """
 
     columns: frozenset[str] | None = None
@@ -49,7 +50,7 @@ class _Field(NamedTuple):
 class _Call(NamedTuple):
     function: str
     arguments: Sequence[object]
-    options: Any  # a StructScalar of Arrow, or None
+    options: Any  # A StructScalar of Arrow, or None.
 
 
 def analyze(expression: Any) -> Filter:
@@ -57,7 +58,7 @@ def analyze(expression: Any) -> Filter:
     try:
         _, (serialized,) = expression.__reduce__()
         constants = pa.ipc.open_file(serialized).read_all()
-        # The dict of the metadata would lose the keys that repeat.
+        # The metadata is read as text, because its dict would lose repeated keys.
         text = constants.schema.to_string(truncate_metadata=False).partition("-- schema metadata --\n")[2]
         matches = [_ENTRY.fullmatch(line) for line in text.split("\n")]
         entries = deque((match[1], match[2]) for match in matches if match)

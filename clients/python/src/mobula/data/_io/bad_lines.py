@@ -28,7 +28,7 @@ class Rows(Protocol):
         ...
 
     def with_text(self, data: bytes, lines_above: int) -> Self:
-        """Returns other rows of the same file."""
+        """Returns rows of the same file with another text."""
         ...
 
 
@@ -36,13 +36,13 @@ _R = TypeVar("_R", bound=Rows)
 _T = TypeVar("_T")
 
 Handler: TypeAlias = Callable[[Rows, ValueError], None]
-"""Gets a row that cannot be parsed, and its error."""
+"""A function that receives a row that cannot be parsed, and its error."""
 
 
 def results(rows: _R, function: Callable[[_R], _T], on_error: Handler | None) -> Iterator[_T]:
     """Yields the result of a function for some rows.
 
-    If it fails and there is a handler, it is called for both halves, until the rows that fail are found.
+    If the function fails and there is a handler, the rows are halved repeatedly until the failing rows are found.
     """
     try:
         result = function(rows)
@@ -63,11 +63,11 @@ def results(rows: _R, function: Callable[[_R], _T], on_error: Handler | None) ->
 
 
 def ignore(row: Rows, error: ValueError) -> None:
-    """Is the handler for the inference of types. The row is reported later, when it is parsed."""
+    """Ignores a bad row during type inference. The row is reported later, when it is parsed."""
 
 
 def report(skipper: Skipper, operator: str, path: str, row: Rows, error: ValueError) -> None:
-    """Is the handler that gives a row to the skipper of the task."""
+    """Passes a bad row to the task's skipper."""
     line = row.lines_above + 1
     values = {"path": path, "line": line, "text": row.data.rstrip(b"\r\n").decode(errors="backslashreplace")}
     described = tables.table({name: columns.to_arrow([value]) for name, value in values.items()})

@@ -1,4 +1,4 @@
-"""Reading files that are no tables: images, arrays, and any bytes."""
+"""Reading files that are not tables: images, arrays, and raw bytes."""
 
 from __future__ import annotations
 

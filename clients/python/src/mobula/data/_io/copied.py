@@ -28,7 +28,7 @@ class Identity(NamedTuple):
 
 def identify(path: str) -> Identity | None:
     """Describes a local file, unless it is outside the directories that the job has sent."""
-    # A node that the program has started is alone.
+    # If the program started its own node, there are no other nodes.
     if not process.info.get("runtime_env") or (process.node is not None and not gateway()):
         return None
     sent = sent_directories()
@@ -49,7 +49,7 @@ def is_sent(path: str) -> bool:
 
 
 def locate(path: str, identity: Identity) -> str:
-    """Returns the path at which this node has the file. Raises FileNotFoundError if it has only other content."""
+    """Returns the path of the file on this node. Raises FileNotFoundError if no file here has the same content."""
     for candidate in (
         [path] if identity.checksum is None else [path, os.path.join(sent_directories().store, identity.name)]
     ):
@@ -73,9 +73,9 @@ def locate(path: str, identity: Identity) -> str:
 
 
 def locate_unlisted(path: str) -> str:
-    """Is `locate` for a path in a column, whose content on the driver's node is not known.
+    """Like `locate`, but for a path in a column. The file's content on the driver's node is not known.
 
-    Raises OSError if the path can mean two contents.
+    Raises OSError if the path could refer to two files with different contents.
     """
     copy = sent_directories().copy_of(path)
     if copy is None or not os.path.exists(path):

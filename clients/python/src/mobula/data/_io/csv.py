@@ -1,6 +1,7 @@
 """Reading CSV.
 
-Arrow parses the rows. What the program has not said about the layout is taken from the first lines of each file.
+Arrow parses the rows. Any part of the layout that the program has not specified is inferred from the first lines of
+each file.
 """
 
 from __future__ import annotations
@@ -31,10 +32,10 @@ _COLUMN_NUMBER = re.compile(r"In CSV column #(\d+): ")
 
 @dataclass(frozen=True, slots=True)
 class CsvFormat:
-    """The options of the program: the three kinds of Arrow, and short forms of three of their fields.
+    """The program's options: Arrow's three option objects, and shortcuts for three of their fields.
 
-    Arrow's options do not show whether a field was set, so a delimiter or a decimal mark that has Arrow's default
-    counts as not given.
+    Arrow's options do not show whether a field was set. A delimiter or a decimal mark that equals Arrow's default
+    therefore counts as not given.
     """
 
     read_options: Any = None
@@ -45,7 +46,7 @@ class CsvFormat:
     decimal_point: str | None = None
 
     def no_findings(self) -> CsvFindings:
-        """Returns the findings for no rows."""
+        """Returns the initial findings, before any row is examined."""
         given = self.convert_options
         return (
             CsvFindings({}, False) if given is None else CsvFindings(dict(given.column_types), given.auto_dict_encode)
@@ -73,7 +74,7 @@ class CsvFormat:
 
 
 class _CsvFile:
-    """The layout of one file. The constructor takes everything above the first row of data from the records.
+    """The layout of one file. The constructor consumes all records above the first row of data.
 
     Attributes:
         names: the names of all columns; none if the file is empty.
@@ -119,9 +120,9 @@ class _CsvFile:
             records.row(self.grammar)
 
     def needs_first_pass(self) -> bool:
-        """Reports whether the values decide the type of a column.
+        """Reports whether the values are needed to infer the type of a column.
 
-        If the type is given, it reports whether they decide the decimal mark.
+        For a column with a declared type, they may still be needed to infer the decimal mark.
         """
         declared = self.convert.column_types
         return any(
@@ -163,7 +164,7 @@ class _CsvChunk:
         return [row[0] for row in self.file.grammar.row.finditer(self.data)]
 
     def with_text(self, data: bytes, lines_above: int) -> Self:
-        """Returns other rows of the same file."""
+        """Returns rows of the same file with another text."""
         return replace(self, data=data, lines_above=lines_above)
 
     def examine(self, known: CsvFindings) -> CsvFindings:
@@ -190,7 +191,7 @@ class _CsvChunk:
     def _without_declared_texts(self, known: CsvFindings) -> bytes:
         """Returns the rows without the columns that the program has declared as text.
 
-        A code such as 10.20 does not show the decimal mark.
+        A code such as 10.20 in those columns is no evidence of the decimal mark.
         """
         from pyarrow import csv
 
@@ -212,7 +213,7 @@ class _CsvChunk:
         return Examiner(self.data, self.file.grammar.quote, convert, names, self.file.convert).fits()
 
     def parse(self, findings: CsvFindings, names: Collection[str] | None) -> Block:
-        """Returns the rows with the schema of the findings. If there are ``names``, it converts no other columns."""
+        """Returns the rows with the schema of the findings. If ``names`` is given, only those columns are converted."""
         schema = findings.schema()
         if unknown := [name for name in self.file.wanted if name not in findings.fits]:
             raise ValueError(
@@ -222,7 +223,7 @@ class _CsvChunk:
         if not self.data:
             return tables.empty(schema)
         has_commas = self.file.may_have_decimal_commas and findings.uses_decimal_commas
-        # Arrow takes an empty list for all columns.
+        # The list must not be empty, because Arrow would then read all columns.
         wanted = [name for name in self.file.wanted if names is None or name in names] or self.file.wanted[:1]
         try:
             table = self._convert(
@@ -255,7 +256,7 @@ class _CsvChunk:
         return "error" if row.text.strip(" \t\x1a,;" + self.file.parse.delimiter) else "skip"
 
     def _explained(self, error: str) -> ValueError:
-        """Returns an error of Arrow with the line in the file and the remedy."""
+        """Converts an Arrow error into one that names the line in the file and suggests a fix."""
         column = _COLUMN_NUMBER.match(error)
         where = ""
         if row := _ROW_NUMBER.search(error):

@@ -1,4 +1,4 @@
-"""What the first lines of a CSV file show about its delimiter and its header."""
+"""Infers the delimiter and the header of a CSV file from its first lines."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Hints(NamedTuple):
 
 
 class _Record(NamedTuple):
-    """A row that is not blank, and how many lines stand before it."""
+    """A row that is not blank, and the number of lines before it."""
 
     line: int
     cells: list[str]
@@ -75,7 +75,7 @@ def _records(lines: Sequence[str], delimiter: str, hints: Hints) -> list[_Record
                 found.append(_Record(line, cells))
             line = reader.line_num
     except csv.Error:
-        pass  # A cell is very long, so the rows before it must be enough.
+        pass  # A cell is too long to parse, so only the rows before it are used.
     return found
 
 
@@ -96,14 +96,14 @@ def _is_set_apart(rows: Sequence[_Record], at: int) -> bool:
 def _is_above_two_names(rows: Sequence[_Record]) -> bool:
     """Reports whether rows with one cell each are followed by a blank row and then by two names.
 
-    Only that shows a title above two columns.
+    This is the only reliable sign of a title above two columns.
     """
     above, row = next(((above, row) for above, row in pairwise(rows) if row.filled > 1), (rows[0], rows[0]))
     return row.line > above.line + 1 and len(row.cells) == 2 and all(map(_is_label, row.cells))
 
 
 def _is_title(rows: Sequence[_Record], at: int, width: int) -> bool:
-    """Reports whether a row is a title above a table with so many columns."""
+    """Reports whether a row is a title above a table with ``width`` columns."""
     row = rows[at]
     has_only_first_cell = row.filled == 1 and bool(row.cells[0].strip())
     # In a table of one or two columns, a row of the right width with one filled cell may be data or the header.
@@ -119,7 +119,7 @@ def _is_comment(row: _Record, width: int) -> bool:
 def _is_names_above_numbers(rows: Sequence[_Record], at: int) -> bool:
     """Reports whether a row has only names, and one of the next two rows has a number.
 
-    That tells a header from a value in a single column of texts with commas or bars in them.
+    This distinguishes a header from a value in a single text column whose values contain commas or bars.
     """
     has_only_names = all(_is_label(cell) for cell in rows[at].cells if cell)
     has_number_below = any(cell and not _is_label(cell) for row in rows[at + 1 : at + 3] for cell in row.cells)
@@ -127,9 +127,9 @@ def _is_names_above_numbers(rows: Sequence[_Record], at: int) -> bool:
 
 
 def _header(rows: Sequence[_Record]) -> int:
-    """Returns which row names the columns.
+    """Returns the index of the row that names the columns.
 
-    It is the first, unless titles or comments stand above a row that clearly has names.
+    It is the first row, unless titles or comments precede a row that clearly has names.
     """
     width = _usual_width(rows)
     for at, row in enumerate(rows[:_TITLE_ROWS_MAX]):
@@ -185,7 +185,7 @@ def warn_of_totals(last_rows: bytes, delimiter: str, path: str) -> None:
 
 
 class _Reading:
-    """The first lines of a file as one delimiter cuts them."""
+    """The first lines of a file, split with one candidate delimiter."""
 
     def __init__(self, lines: Sequence[str], delimiter: str, hints: Hints) -> None:
         self.delimiter = delimiter
@@ -225,7 +225,7 @@ class _Reading:
     def is_not_punctuation(self) -> bool:
         """Reports whether the delimiter is sometimes not followed by white space.
 
-        In a sentence, a comma or a semicolon always is.
+        In a sentence, white space always follows a comma or a semicolon.
         """
         return self.delimiter != "\t" and re.search(re.escape(self.delimiter) + r"[^ \t]", self._text) is not None
 
@@ -281,7 +281,7 @@ def delimiter(lines: Sequence[str], hints: Hints) -> str:
 
 
 def _is_one_column(reading: _Reading, standard: _Reading, hints: Hints) -> bool:
-    """Reports whether a file that is valid as one column stays so. Another delimiter may cut some of its lines."""
+    """Reports whether a file that is valid as one column should be read so, although ``reading`` splits some lines."""
     if reading.guesses_title and reading.delimiter != "\t":
         remedy = _SKIP_ROWS.format(reading.lines_above)
         hints.warn(
@@ -293,7 +293,7 @@ def _is_one_column(reading: _Reading, standard: _Reading, hints: Hints) -> bool:
 
 
 def distinct(names: Sequence[str]) -> list[str]:
-    """Returns names of which the second of a kind ends in .1, the third in .2, and so on."""
+    """Makes names unique. The second occurrence of a name gets the suffix .1, the third .2, and so on."""
     result: dict[str, None] = {}
     for name in names:
         others = (f"{name}.{n}" for n in count(1))

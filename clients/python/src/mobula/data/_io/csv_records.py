@@ -14,15 +14,16 @@ from mobula.data._lazy import np
 
 _ROW_BYTES_MAX = 1 << 30
 _SHORT_BYTES = 4096
-"""Up to this length a pattern checks a text about as fast as NumPy does."""
+"""Up to this length, a regular expression checks a text about as fast as NumPy does."""
 _LINE = re.compile(rb"[^\r\n]*+(?:\r\n?|\n)")
 
 
 class Grammar:
-    """The patterns of rows for the ParseOptions of Arrow.
+    """The regular expressions that match rows, for given Arrow ParseOptions.
 
-    A quote is special only at the start of a cell. A quoted cell that has a line break must end with its closing quote.
-    Otherwise that quote most likely opens a cell of a later row, and all rows in between would become one cell.
+    A quote is special only at the start of a cell. A quoted cell that contains a line break must end with its closing
+    quote. If it does not, the supposed closing quote most likely opens a cell of a later row, and all rows in between
+    would become one cell.
     """
 
     def __init__(self, options: Any) -> None:
@@ -55,9 +56,10 @@ class Grammar:
         self._may_be_standard = bool(quote and doubled and not escape)
 
     def _is_standard(self, data: bytes, end: int) -> bool:
-        """Reports whether the lines up to an end follow RFC 4180, as most files do. It is faster than a pattern.
+        """Reports whether the lines before ``end`` follow RFC 4180, as most files do.
 
-        The quotes then open and close in turn, and each has a separator or another quote on its outer side.
+        This check is faster than a regular expression. In such lines, opening and closing quotes alternate, and each
+        quote has a separator or another quote on its outer side.
         """
         text = np.frombuffer(data, np.uint8, end)
         quotes = np.flatnonzero(text == self.quote[0])
@@ -88,7 +90,7 @@ class Grammar:
 
 
 class Records:
-    """Hands out a text in whole rows. ``lines`` is the number of lines that it has handed out."""
+    """Returns a text in whole rows. ``lines`` is the number of lines consumed so far."""
 
     def __init__(self, read: Callable[[int], bytes]) -> None:
         self._read = read
@@ -108,7 +110,7 @@ class Records:
         return taken
 
     def peek(self, size: int) -> bytes:
-        """Returns the next whole lines within so many bytes, or at least one, without handing them out."""
+        """Returns the next whole lines that fit in ``size`` bytes, but at least one, without consuming them."""
         while True:
             self._fill(size + 1)
             end = (
@@ -121,19 +123,19 @@ class Records:
             size *= 2
 
     def line(self) -> bytes:
-        """Returns the next line, whatever quotes it has; nothing at the end."""
+        """Returns the next line, ignoring quotes. Returns empty bytes at the end."""
         self.peek(1 << 10)
         line = _LINE.match(self._held)
         return self._take(line.end() if line else 0)
 
     def row(self, grammar: Grammar, *, keep: bool = False) -> bytes:
-        """Returns the next row; nothing at the end. With ``keep`` it is not handed out yet."""
+        """Returns the next row, or empty bytes at the end. With ``keep``, the row is not consumed."""
         stop = self._end_of_rows(grammar, 256)
         end = row.end() if (row := grammar.row.match(self._held, 0, stop)) else 0
         return self._held[:end] if keep else self._take(end)
 
     def rows(self, grammar: Grammar, size: int) -> bytes:
-        """Returns the next rows, of about so many bytes; nothing at the end."""
+        """Returns about ``size`` bytes of whole rows, or empty bytes at the end."""
         return self._take(self._end_of_rows(grammar, size))
 
     def _end_of_rows(self, grammar: Grammar, size: int) -> int:

@@ -98,7 +98,7 @@ class CsvFindings:
         return self.has_commas and not self.has_points
 
     def doubts(self) -> list[str]:
-        """Returns a warning for each column of which all points may as well separate thousands."""
+        """Returns a warning for each column in which every point could also be a thousands separator."""
         unsure = [
             name
             for name, fits in self.fits.items()
@@ -144,7 +144,7 @@ def has_decimal_point(data: bytes) -> bool:
 class Examiner:
     """Finds the types that some columns of one chunk fit.
 
-    ``convert`` parses columns, and takes fields of ConvertOptions to change.
+    ``convert`` parses the named columns. Its keyword arguments override fields of ConvertOptions.
     """
 
     def __init__(
@@ -196,7 +196,7 @@ class Examiner:
     def _has_long_integer(self, name: str, values: Column) -> bool:
         """Reports whether a column of floats has an integer that a float may not hold exactly.
 
-        Different ids would become equal.
+        If such integers are ids, different ids would become equal as floats.
         """
         least, most = _range(values)
         if not max(-least, most) >= FLOAT_EXACT_MAX:

@@ -1,4 +1,4 @@
-"""Bases for file formats of a program's own."""
+"""Base classes for user-defined file formats."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 @refuse_attributes("resolve_compression")
-# The files are listed with their sizes, and the blocks have their own schema.
+# Both hints are unnecessary: listing the files gives their sizes, and each block has its own schema.
 @ray_keywords(hints="meta_provider schema")
 class FileBasedDatasource(Datasource):
     """The base class of file readers.
@@ -60,10 +60,11 @@ class FileBasedDatasource(Datasource):
         with self._open_input_source(open_file.file.store.filesystem, path, **open_file.stream_args) as stream:
             yield from map(formats.from_batch, self._read_stream(stream, path))
 
-    @ray_keywords(hints="per_task_row_limit data_context")  # They only let a source read less, or size its tasks.
+    # These hints only let a source read less, or choose the size of its tasks.
+    @ray_keywords(hints="per_task_row_limit data_context")
     def get_read_tasks(self, parallelism: int) -> list[ReadTask]:
         reader = copy.copy(self)
-        del reader._found_files  # or each task would carry the list of all files
+        del reader._found_files  # Otherwise each task would carry the list of all files.
         pieces = FileSource(self.get_name(), self._found_files, reader._decode_file).pieces(parallelism, 0)
         return [ReadTask(work.make, BlockMetadata(size_bytes=size)) for work, size in pieces]
 

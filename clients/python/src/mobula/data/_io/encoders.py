@@ -14,11 +14,11 @@ from mobula.data._io.json_writing import to_lines
 from mobula.data._lazy import np, pa, pc
 
 _FORMULA = r"^(?:[\t\r\n]| *[-+=@])"
-"""How a formula begins. Spreadsheets skip white space before it."""
+"""Matches the start of a formula. Spreadsheets skip white space before a formula."""
 
 Append: TypeAlias = Callable[[Block], object]
 Encoder: TypeAlias = Callable[["pa.NativeFile", Block], AbstractContextManager[Append]]
-"""Is shown the first block, and gives the function to which that and all others are then passed."""
+"""Takes the open file and the first block. It gives a function that must receive every block, including the first."""
 Decoder: TypeAlias = Callable[["pa.NativeFile"], Iterator[Block]]
 """Reads back the blocks of a file that an encoder has written."""
 
@@ -56,19 +56,19 @@ def parquet_blocks(file: pa.NativeFile) -> Iterator[Block]:
     """Reads back Parquet, one row group at a time."""
     import pyarrow.parquet as pq
 
-    import mobula.data._blocks.extensions  # noqa: F401  # for Arrow to know ragged tensors
+    import mobula.data._blocks.extensions  # noqa: F401  # Registers ragged tensors with Arrow.
 
     reader = pq.ParquetFile(file)
     return map(reader.read_row_group, range(reader.num_row_groups))
 
 
 def _worth_a_dictionary(block: Block) -> list[str] | bool:
-    """Returns all columns but those of floats that hardly repeat.
+    """Returns all columns except float columns whose values rarely repeat.
 
-    To try a dictionary on those takes five times as long as to write them.
+    Trying a dictionary on those columns takes five times as long as writing them.
     """
     if any(pa.types.is_nested(kind) or columns.special(kind) for kind in block.schema.types):
-        return True  # such columns have other names in the file
+        return True  # Such columns have other names in the file.
     head = block.slice(0, 10_000)
     measured = [
         f.name

@@ -37,7 +37,7 @@ def provided_names(provider: FilenameProvider, paths: Iterable[str], *, one_row_
     Raises ValueError if a name is invalid or is given twice.
     """
     renamed: dict[str, str] = {}
-    earlier: Counter[tuple[str, str]] = Counter()  # how many files a task has in a folder
+    earlier: Counter[tuple[str, str]] = Counter()  # How many files each task has in each folder.
     for path in paths:
         folder, name = posixpath.split(path)
         write_id, task, _ = name.split("_", 2)

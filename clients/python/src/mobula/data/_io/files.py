@@ -1,4 +1,4 @@
-"""What the readers of all formats share."""
+"""Code that the readers of all formats share."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ logger = logging.getLogger("mobula.data")
 
 @dataclass(frozen=True, slots=True)
 class Opener:
-    """Opens a file at its beginning each time it is called, and decompresses it."""
+    """Each call opens the file at its beginning, and returns a decompressed stream."""
 
     file: File
     stream_args: Mapping[str, Any]
@@ -116,7 +116,7 @@ class FileOptions(ReadOptions, total=False):
 
 @contextmanager
 def reading(path: str) -> Iterator[None]:
-    """Has what goes wrong name the file."""
+    """Adds the path of the file to errors that occur while it is read."""
     try:
         yield
     except (FileNotFoundError, PermissionError, MemoryError):
@@ -144,7 +144,7 @@ def _warn_of_others(paths: Sequence[str], extensions: Sequence[str]) -> None:
 
 
 class Files:
-    """The files of a source, which are looked for once. ``extensions`` and ``hive`` are the format's defaults."""
+    """The files of a source, which are listed only once. ``extensions`` and ``hive`` are the format's defaults."""
 
     def __init__(
         self,
@@ -196,7 +196,7 @@ class Files:
         return self._shuffle is not None and (self._shuffle.seed is None or self._shuffle.reseed_after_execution)
 
     def seek(self, runs: int) -> None:
-        """Continues the sequence of orders as if there had been so many runs."""
+        """Continues the sequence of file orders as if ``runs`` runs had taken place."""
         self._runs = runs if self.order_varies else 0
 
     def in_order(self) -> list[File]:
@@ -228,7 +228,7 @@ class Files:
 
 
 def with_constants(block: Block, constants: Mapping[str, object]) -> Block:
-    """Adds the columns of a path. A column of the file itself goes before one of its folder."""
+    """Adds the columns that a path gives. A column in the file takes precedence over one from its folder."""
     for name, value in constants.items():
         if name == "path" or name not in block.column_names:
             block = tables.with_column(block, name, pa.repeat(value, len(block)))
@@ -238,8 +238,8 @@ def with_constants(block: Block, constants: Mapping[str, object]) -> Block:
 class FileSource(Source):
     """Files that are each read from beginning to end.
 
-    ``growth`` estimates how many bytes of blocks one byte of a file gives. ``column`` is the decoder's only column. If
-    it is not known, no file is skipped by its path.
+    ``growth`` estimates how many bytes of blocks one byte of a file gives. ``column`` names the decoder's only column.
+    If ``column`` is None, no file is skipped because of its path.
     """
 
     def __init__(
@@ -258,7 +258,7 @@ class FileSource(Source):
         self._rows_per_file = rows_per_file
         self._growth = growth
         self._column = column
-        self._kept: frozenset[str] | None = None  # the paths that a condition has left, if there is one
+        self._kept: frozenset[str] | None = None  # The paths that a condition keeps, if there is a condition.
         self.varies = files.order_varies
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
@@ -285,7 +285,7 @@ class FileSource(Source):
         files = self._chosen()
         kept = [f for f in files if path_may_match(condition, fields, self._files.constants(f), [self._column])]
         filtered = copy.copy(self)
-        # Only the rows of a file can show later operators the columns.
+        # At least one file is kept, because later operators learn the columns only from its rows.
         filtered._kept = frozenset(file.path for file in kept or files[:1])
         return filtered
 

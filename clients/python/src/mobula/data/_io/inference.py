@@ -36,11 +36,11 @@ from mobula.data._progress.tracker import Total
 _SAMPLE_BYTES = 32 << 10
 _LOCAL_BYTES_MAX = 4 << 20
 _LOCAL_FILES_MAX = 16
-"""Up to these sizes the program makes the first pass itself, which is faster than a task."""
+"""Up to these sizes, the driver makes the first pass itself, which is faster than a task."""
 
 
 class Findings(Protocol):
-    """What the values of some rows show about the types of their columns."""
+    """The evidence that some rows give about the types of their columns."""
 
     def merged(self, later: Self) -> Self:
         """Returns the findings for these rows and the later rows together."""
@@ -62,7 +62,7 @@ class Chunk(bad_lines.Rows, Protocol[F]):
     """Whole rows of a file, as text."""
 
     def examine(self, known: F) -> F:
-        """Returns the findings for the rows. It may skip the work that cannot change what is ``known``."""
+        """Returns the findings for the rows. It may skip checks that cannot change the ``known`` findings."""
         ...
 
     def parse(self, findings: F, names: Collection[str] | None) -> Block:
@@ -74,13 +74,13 @@ class Format(Protocol[F]):
     """A format, with the options of the program."""
 
     def no_findings(self) -> F:
-        """Returns the findings for no rows."""
+        """Returns the initial findings, before any row is examined."""
         ...
 
     def chunks(self, open_file: Opener, *, is_first_pass: bool, warns: bool) -> Iterator[Chunk[F]]:
         """Yields the chunks of a file.
 
-        The first pass leaves out those whose types are all given. ``warns`` asks for warnings about guesses.
+        The first pass leaves out the chunks whose types are all declared. ``warns`` enables warnings about guesses.
         """
         ...
 
@@ -97,7 +97,7 @@ class Inferred(Generic[F]):
     rows: int = 0
 
     def merged(self, later: Inferred[F]) -> Inferred[F]:
-        """Returns the result for the files of both."""
+        """Returns the combined result for the files of both results."""
         return Inferred(
             self.findings.merged(later.findings), self.is_complete and later.is_complete, self.rows + later.rows
         )
@@ -106,9 +106,10 @@ class Inferred(Generic[F]):
 def infer(
     file_format: Format[F], files: Sequence[Opener], bytes_max: float = math.inf, skips_rows: bool = False
 ) -> Inferred[F]:
-    """Makes the first pass over files, until it has seen so many bytes.
+    """Makes the first pass over files, and stops after ``bytes_max`` bytes.
 
-    The second pass reports a bad file, when it comes to that file. If the run ``skips_rows``, it reports bad lines too.
+    Bad files are not reported here. The second pass reports them when it reaches them. With ``skips_rows``, the same
+    applies to bad lines.
     """
     ignore = bad_lines.ignore if skips_rows else None
     findings = file_format.no_findings()
@@ -143,10 +144,10 @@ def read(
     names: Collection[str] | None = None,
     skip: bad_lines.Handler | None = None,
 ) -> Iterator[Block]:
-    """Makes the second pass over a file. If there are ``names``, it may leave out other columns.
+    """Makes the second pass over a file. If ``names`` is given, other columns may be left out.
 
-    Raises ValueError for rows that the first pass has not seen and that need another schema. ``skip`` gets the
-    rows that cannot be parsed, which are otherwise an error too.
+    Raises ValueError for rows that the first pass has not seen and that need another schema. ``skip`` receives the rows
+    that cannot be parsed. Without ``skip``, they are an error too.
     """
     findings = inferred.findings
     schema = inferred.findings.schema()
@@ -171,7 +172,7 @@ def _check_unchanged(schema: pa.Schema, needed: pa.Schema) -> None:
 
 @dataclass(slots=True)
 class _FirstPass(Generic[F]):
-    """What a source shares with its pruned and filtered copies. ``schema`` includes the columns of the paths."""
+    """The state that a source shares with its pruned and filtered copies. ``schema`` includes the path columns."""
 
     inferred: Inferred[F] | None = None
     schema: pa.Schema | None = None
@@ -191,7 +192,7 @@ class InferredSource(Source, Generic[F]):
         self._condition: Condition | None = None
 
     def prepare(self, run: Run, compute: Compute) -> None:
-        # A file that was bad may be readable now.
+        # An incomplete pass is repeated, because a file that was bad may have become readable.
         if self._first.inferred is None or not (self._first.inferred.is_complete or self._infer_bytes):
             inferred = self._infer(run, compute)
             for doubt in inferred.findings.doubts():
@@ -204,7 +205,8 @@ class InferredSource(Source, Generic[F]):
         limits = self._infer_bytes or math.inf, bool(run.bad_rows.limit)
         if len(files) <= _LOCAL_FILES_MAX and sum(file.size for file in self._files.found) <= _LOCAL_BYTES_MAX:
             inferred = infer(self._format, files, *limits)
-            if inferred.is_complete or self._infer_bytes:  # Otherwise a file may be one that only the workers can open.
+            # An incomplete pass may mean that only the workers can open a file.
+            if inferred.is_complete or self._infer_bytes:
                 return inferred
         bounds = tables.even_bounds(len(files), 1 if self._infer_bytes else min(len(files), 4 * run.widest))
         work = [
@@ -231,7 +233,10 @@ class InferredSource(Source, Generic[F]):
         return [(Work(partial(read_file, self._opener(f), self._files.constants(f))), f.size) for f in files]
 
     def _narrow(self, schema: pa.Schema) -> pa.Schema:
-        """Returns the columns to read. If one is unknown, that is all of them, so that the error can list them."""
+        """Returns the columns to read.
+
+        If a name is unknown, it returns all columns, so that the error can list them.
+        """
         if self._names is None or not self._names.issubset(schema.names):
             return schema
         return pa.schema([field for field in schema if field.name in self._names] or list(schema)[:1])
@@ -245,7 +250,8 @@ class InferredSource(Source, Generic[F]):
         return Total(inferred.rows, True) if inferred and inferred.is_complete and inferred.rows else None
 
     def pruned(self, names: Sequence[str]) -> Source:
-        # Only the optimizer drops columns. A checkpoint may take its ids from a column that the program drops.
+        # This source does not implement `narrowed`, so only the optimizer drops its columns. A checkpoint may take its
+        # ids from a column that the program drops.
         narrow = copy.copy(self)
         narrow._names = frozenset(names)
         return narrow

@@ -42,7 +42,7 @@ class JsonFormat:
     parse_options: Any = None
 
     def no_findings(self) -> JsonFindings:
-        """Returns the findings for no rows."""
+        """Returns the initial findings, before any row is examined."""
         schema = self.parse_options and self.parse_options.explicit_schema
         return JsonFindings({field.name: field.type for field in schema or ()})
 
@@ -85,9 +85,9 @@ def _warn_of_arrays(path: str) -> None:
 
 
 def _cut(read: Callable[[int], bytes], size: int) -> Iterator[bytes]:
-    """Yields a text in pieces of at least so many bytes.
+    """Yields a text in pieces of at least ``size`` bytes.
 
-    A closing and an opening bracket without a comma occur only at the top level.
+    It cuts between a closing and an opening bracket that have no comma between them. That occurs only at the top level.
     """
     held = bytearray()
     searched = size
@@ -125,7 +125,10 @@ def _begins_with_bad_line(data: bytes) -> bool:
 
 @dataclass(frozen=True)
 class _JsonChunk:
-    """Whole values of a file. Only in JSON Lines can a text be a time, which ``infers_times`` says."""
+    """Whole values of a file.
+
+    ``infers_times`` says whether strings can become times, as they can only in JSON Lines.
+    """
 
     on_other_fields: str
     data: bytes
@@ -138,7 +141,7 @@ class _JsonChunk:
         return self.data.splitlines(keepends=True) if self.is_json_lines else []
 
     def with_text(self, data: bytes, lines_above: int) -> Self:
-        """Returns other rows of the same file."""
+        """Returns rows of the same file with another text."""
         return replace(self, data=data, lines_above=lines_above)
 
     def examine(self, known: JsonFindings) -> JsonFindings:

@@ -85,7 +85,7 @@ def marked_type(
 ) -> pa.DataType:
     """Returns the type of an array that Arrow has parsed, with markers.
 
-    The function looks at the text for the values at a path of keys.
+    ``has_long_integer`` checks the original text for long integers at a path of keys.
     """
     kind = values.type
     if pa.types.is_list(kind):

@@ -17,7 +17,7 @@ from mobula.data._lazy import np
 def to_lines(block: Block, force_ascii: bool) -> bytes:
     """Returns one line for each row.
 
-    Times are written as in ISO 8601, bytes in Base64, and numbers that JSON lacks as null.
+    Times are written in ISO 8601, bytes in Base64, and NaN and infinities as null.
     """
     encoder = json.JSONEncoder(ensure_ascii=force_ascii, allow_nan=False, separators=(",", ":"), default=_plain)
     lines = []

@@ -36,14 +36,14 @@ from mobula.data._progress.tracker import Total
 
 @dataclass(frozen=True, slots=True)
 class _Reader:
-    """Gives the rows of any of the files with the columns of all.
+    """Reads the rows of any one file, with the columns of all files.
 
     Stored checkpoints have a digest of this class's name and fields, so those must not change.
     """
 
     schema: pa.Schema
     names: Sequence[str]
-    condition: Any  # an Expression of Arrow, or None
+    condition: Any  # An Expression of Arrow, or None.
 
     def needed(self) -> Sequence[str]:
         """Returns the columns that must be read."""
@@ -61,7 +61,7 @@ class _Reader:
                 yield self._filtered(unify.conform(block, _with_dictionaries(schema, block, groups.encoded)))
 
     def no_rows(self) -> Iterator[Block]:
-        """Shows later operators the columns, if all rows are skipped."""
+        """Yields an empty block, so that later operators know the columns when all rows are skipped."""
         yield self._filtered(tables.empty(pa.schema(map(self.schema.field, self.needed()))))
 
     def _filtered(self, block: Block) -> Block:
@@ -69,7 +69,7 @@ class _Reader:
 
 
 def _with_dictionaries(schema: pa.Schema, block: Block, encoded: Sequence[str]) -> pa.Schema:
-    """Returns a schema in which those of some columns stay dictionaries that are dictionaries in a block."""
+    """Returns the schema with dictionary types for the ``encoded`` columns that are dictionaries in the block."""
     for field in map(schema.field, set(encoded).intersection(schema.names, block.column_names)):
         if (kind := block[field.name].type) == pa.dictionary(pa.int32(), field.type):
             schema = schema.set(schema.get_field_index(field.name), field.with_type(kind))
@@ -80,7 +80,7 @@ def _with_dictionaries(schema: pa.Schema, block: Block, encoded: Sequence[str]) 
 class _WholeFileReader:
     """Reads a file whose footer the driver has not seen.
 
-    If there is a ``sample``, the reader has only the columns and types of those files.
+    If there is a ``sample``, ``reader`` knows only the columns and types of the sampled files.
     """
 
     reader: _Reader
@@ -114,13 +114,13 @@ def _size(groups: Sequence[Group]) -> int:
 
 
 def _runs(groups: Sequence[Group], size: float) -> list[Sequence[Group]]:
-    """Cuts row groups into runs of about so many bytes."""
+    """Divides row groups into consecutive runs of about ``size`` bytes."""
     step = math.ceil(len(groups) * size / max(1, _size(groups))) or 1
     return [groups[start : start + step] for start in range(0, len(groups), step)]
 
 
 def _row_groups(file: File, groups: Sequence[Group], block_bytes: int, int96_unit: str | None) -> RowGroups:
-    # The length of a batch counts all columns, because the estimate for a single column can be far too low.
+    # The batch length is based on all columns, because the size estimate for a single column can be far too low.
     batch_rows = math.ceil(sum(group.rows for group in groups) / max(1, round(_size(groups) / block_bytes)))
     return RowGroups(file, [group.number for group in groups], max(1, batch_rows), int96_unit)
 
@@ -137,10 +137,10 @@ def tensors_from_bytes(layouts: Mapping[str, tuple[Any, tuple[int, ...]]], block
 
 
 class ParquetSource(Source):
-    """Parquet files. ``expression`` is a filter of Arrow, or None.
+    """Parquet files. ``expression`` is an Arrow filter, or None.
 
-    Of many remote files, a run needs only a sample of the footers if the program has named its columns. A run over all
-    columns, the row count and the schema need every footer.
+    If there are many remote files and the program has named its columns, a run needs only a sample of the footers.
+    Every footer is needed for a run over all columns, for the row count, and for the schema.
     """
 
     name = "ReadParquet"
@@ -153,7 +153,7 @@ class ParquetSource(Source):
         schema: pa.Schema | None,
         int96_unit: str | None = None,
     ) -> None:
-        import mobula.data._blocks.extensions  # noqa: F401  # for Arrow to know ragged tensors
+        import mobula.data._blocks.extensions  # noqa: F401  # Registers ragged tensors with Arrow.
 
         self._files = files
         self.varies = files.order_varies
@@ -182,7 +182,8 @@ class ParquetSource(Source):
         return _Reader(self._footers.schema, self._names or self._footers.schema.names, self._expression)
 
     def pieces(self, tasks: int, block_bytes: int) -> list[tuple[Work, int]]:
-        # The choice does not depend on which footers are known, so that count() changes no block of a later run.
+        # The choice does not depend on which footers are known, so calling count() does not change a later run's
+        # blocks.
         is_sampled = bool(self._footers.sample) and tasks <= len(self._files.found)
         if not is_sampled:
             self._footers.complete()

@@ -12,13 +12,13 @@ from mobula.data._lazy import pa, pc
 
 _BUFFER_BYTES = 1 << 20
 _ENCODED_BYTES_MAX = 3
-"""A text column with more bytes for each row has a large dictionary or none, and is read faster as plain values."""
+"""A text column with more bytes per row than this has a large dictionary or none, and is read faster unencoded."""
 _MICROSECONDS = range(-(2**63) // 1000, 2**63 // 1000 + 1)
 """The times that 64 bits of nanoseconds can hold, rounded down to microseconds."""
 
 
 class RowGroups(NamedTuple):
-    """Some row groups of a file. Of a remote file, the chosen columns of all these groups are in memory at once.
+    """Some row groups of a file. For a remote file, the chosen columns of all these groups are in memory at once.
 
     Attributes:
         int96_unit: the unit in which times of the type INT96 are read. None means nanoseconds.
@@ -84,7 +84,7 @@ class RowGroups(NamedTuple):
         yield from reader.iter_batches(self.batch_rows, self.numbers, names, use_threads=False)
 
     def _with_few_texts(self, reader: Any) -> list[str]:
-        """Returns those of the columns ``encoded`` that have few different texts in the first group."""
+        """Returns the ``encoded`` columns that have few distinct strings in the first row group."""
         if not self.encoded or not self.numbers:
             return []
         texts = {field.name for field in reader.schema_arrow if field.type in (pa.string(), pa.large_string())}
@@ -93,13 +93,13 @@ class RowGroups(NamedTuple):
             chunk.path_in_schema
             for chunk in map(group.column, range(group.num_columns))
             if chunk.path_in_schema in texts.intersection(self.encoded)
-            and "." not in chunk.path_in_schema  # which may be the path of a field of a struct too
+            and "." not in chunk.path_in_schema  # A name with a dot could also be the path of a struct's field.
             and chunk.total_uncompressed_size <= _ENCODED_BYTES_MAX * chunk.num_values
         ]
 
 
 def _with_int96(metadata: Any, names: Sequence[str]) -> list[str]:
-    """Returns those of some columns that have times of the type INT96, at any depth."""
+    """Returns the columns among ``names`` that contain times of the type INT96, at any depth."""
     leaves = map(metadata.schema.column, range(metadata.num_columns))
     paths = [f"{leaf.path}." for leaf in leaves if leaf.physical_type == "INT96"]
     return [name for name in names if any(path.startswith(f"{name}.") for path in paths)]

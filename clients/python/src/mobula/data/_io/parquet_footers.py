@@ -22,7 +22,7 @@ _SIZE_NEEDS_A_REQUEST = ("abfs", "gcs", "s3")
 _WAIT_MAX_S = 0.05
 _SAMPLED_ABOVE = 256
 _SAMPLE_FILES = 32
-"""Of more remote files than the first number, only so many footers are read before the rows.
+"""With more than `_SAMPLED_ABOVE` remote files, only `_SAMPLE_FILES` footers are read before the rows.
 
 One round trip fetches that sample.
 """
@@ -39,7 +39,7 @@ class Group(NamedTuple):
     def of(cls, metadata: Any, number: int) -> Group:
         """Describes a row group of a FileMetaData."""
         group = metadata.row_group(number)
-        # The size in the footer is that of encoded values, which for repeated ones is next to nothing.
+        # The footer has the size of the encoded values, which is almost zero if the values repeat.
         return cls(number, group.num_rows, max(group.total_byte_size, 8 * group.num_rows * group.num_columns))
 
 
@@ -52,7 +52,7 @@ class Footer(NamedTuple):
 
     @classmethod
     def of(cls, schema: pa.Schema, metadata: Any) -> Footer:
-        """Takes the result of `read_metadata`."""
+        """Builds a footer from the result of `read_metadata`."""
         groups = [Group.of(metadata, number) for number in range(metadata.num_row_groups)]
         column_bytes = dict.fromkeys(schema.names, 0)
         for chunk in map(metadata.row_group(0).column, range(metadata.num_columns)) if groups else ():
@@ -63,7 +63,7 @@ class Footer(NamedTuple):
         return cls(schema, groups, column_bytes)
 
     def share(self, names: Iterable[str]) -> float:
-        """Estimates the part of the file's bytes that some columns have. A column that it lacks counts as numbers."""
+        """Estimates the fraction of the file's bytes in some columns. A missing column counts as 8 bytes per row."""
         wanted = set(names)
         total = sum(self.column_bytes.values())
         if not total or wanted.issuperset(self.schema.names):
@@ -93,10 +93,10 @@ def read_metadata(file: File, int96_unit: str | None = None) -> tuple[pa.Schema,
 
 
 def for_each(function: Callable[[File], _T], files: Sequence[File]) -> list[_T]:
-    """Returns the results of a function that reads a file's footer.
+    """Calls a function that reads a footer for each file, and returns the results.
 
-    Threads would only contend for the interpreter while local files answer at once. They take over when the files have
-    made this thread wait, as those of a network file system do.
+    Local files are read in this thread at first, because more threads would only contend for the interpreter. If the
+    reads make this thread wait, as on a network file system, the remaining files are read in threads.
     """
     results: list[_T] = []
     if all(file.store.is_local for file in files):
@@ -110,8 +110,8 @@ class Footers:
     """The footers of a source's files, each read once. ``given`` replaces the schema of every file.
 
     Attributes:
-        sample: the files whose footers stand for all, or none. There is a sample only of many remote files, and only if
-            it has one schema.
+        sample: the files whose footers represent all files. It is empty unless there are many remote files and the
+            sampled files all have the same schema.
         int96_unit: the unit in which times of the type INT96 are read.
         loads_pickles: whether the columns that Ray has pickled are Python objects instead of bytes.
         schema: the columns of all files. Until ``is_complete``, they are those of the sample and of the paths.
@@ -182,7 +182,7 @@ def widened(
 
 
 def with_tensors(block: Block) -> Block:
-    """Gives their shape back to tensors that Ray wrote, which Arrow reads as flat lists."""
+    """Restores the shape of tensors that Ray wrote, which Arrow reads as flat lists."""
     for at, field in enumerate(block.schema):
         metadata = field.metadata or {}
         shape = metadata.get(b"ARROW:extension:metadata", b"")
@@ -195,7 +195,7 @@ def with_tensors(block: Block) -> Block:
 
 
 def with_object_types(schema: pa.Schema) -> pa.Schema:
-    """Returns a schema in which the columns that Ray has pickled are Python objects. To read them can run any code."""
+    """Returns a schema in which the columns that Ray has pickled are Python objects. Reading them can run any code."""
     return pa.schema(
         pa.field(field.name, columns.pickled([]).type)
         if (field.metadata or {}).get(b"ARROW:extension:name") == b"ray.data.arrow_pickled_object"
@@ -215,7 +215,7 @@ def _types(schema: pa.Schema, constants: Mapping[str, object]) -> dict[str, pa.D
 def _column_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.DataType:
     try:
         return _common_type(name, kinds)
-    except ValueError:  # The type of a column without values is a guess of its writer.
+    except ValueError:  # The writer only guessed the type of a column without values.
         counts = at_once(lambda each: _has_values(each[0], name), kinds)
         return _common_type(
             name, [each for each, does_count in zip(kinds, counts, strict=True) if does_count] or kinds[:1]
@@ -234,7 +234,7 @@ def _has_values(file: File, name: str) -> bool:
 
 
 def _common_type(name: str, kinds: Sequence[tuple[File, pa.DataType]]) -> pa.DataType:
-    """Returns the type of a column for its types in files. Raises ValueError, which names a file, if there is none."""
+    """Returns the common type of a column across files. Raises ValueError, which names a file, if there is none."""
     known = pa.schema([])
     for file, kind in kinds:
         if known.types != [kind]:

@@ -27,11 +27,11 @@ class Skipper:
         self._names = {each.column for each in comparisons(condition)}
         self._groups: dict[str, list[Group]] = {}
         self.total: Total | None = None
-        """The rows of the result of `groups`."""
+        """The number of rows in the row groups that `groups` has returned."""
 
     def files(self, files: Sequence[File]) -> list[File]:
         """Returns the files that their paths do not rule out."""
-        # A file's own column goes before that of its folder, so only its footer can confirm what the path says.
+        # A column in the file takes precedence over one from its folder, so the footer must confirm what the path says.
         doubtful = [file for file in files if not self._may_match(file, self._names - set(self._files.constants(file)))]
         try:
             footers = self._footers.of(doubtful)

@@ -49,7 +49,7 @@ def matching_groups(
 
 
 def _plain_leaves(own: pa.Schema, metadata: Any, names: set[str]) -> dict[str, int]:
-    """Returns the positions among Parquet's leaves of those columns that have one value in each row."""
+    """Returns the Parquet leaf index of each named column that has one value in each row."""
     leaves = map(metadata.schema.column, range(metadata.num_columns))
     return {
         leaf.name: at
@@ -79,7 +79,7 @@ def _bounds(at: int, kind: pa.DataType, decode: _Decoder | None, group: Any) -> 
 
 
 def _decoder(metadata: Any, at: int, own: pa.Field, wanted: pa.Field) -> _Decoder | None:
-    """Returns None if the statistics of a leaf do not bound the values that the dataset gives."""
+    """Returns the decoder for a leaf's statistics, or None if they do not bound the values that the dataset gives."""
     leaf = metadata.schema.column(at)
     kind, target = _unordered(own.type), _unordered(wanted.type)
     if pa.types.is_timestamp(kind) and pa.types.is_timestamp(target):
@@ -94,7 +94,10 @@ def _decoder(metadata: Any, at: int, own: pa.Field, wanted: pa.Field) -> _Decode
 
 
 def _unordered(kind: pa.DataType) -> pa.DataType:
-    """Ordered categories keep their type, because they do not compare as their values do."""
+    """Returns the value type of an unordered dictionary, and any other type unchanged.
+
+    Ordered categories keep their type, because they do not compare as their values do.
+    """
     return kind.value_type if pa.types.is_dictionary(kind) and not kind.ordered else kind
 
 
@@ -123,7 +126,7 @@ def _decimal(scale: int, raw: int | bytes) -> Decimal:
 
 
 def _times(epoch: datetime, nanoseconds: int, low: int, high: int) -> tuple[datetime, datetime]:
-    """Rounds outward to the microseconds of Python."""
+    """Converts the bounds of times to Python's microseconds, rounding the lower one down and the upper one up."""
     return (
         epoch + timedelta(microseconds=low * nanoseconds // 1000),
         epoch + timedelta(microseconds=-(-high * nanoseconds // 1000)),

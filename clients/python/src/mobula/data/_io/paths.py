@@ -1,4 +1,4 @@
-"""Which files a program means, and what their folders say of their rows."""
+"""Finds the files that a program's paths refer to, and the partition values in their folder names."""
 
 from __future__ import annotations
 
@@ -84,9 +84,10 @@ class Places:
         return store, os.path.abspath(os.path.expanduser(text)) if store.is_local else text.rstrip("/")
 
     def resolve_target(self, path: Path) -> tuple[Store, str]:
-        """Like resolve, for the folder of a write.
+        """Like `resolve`, but for the folder of a write.
 
-        The names of partitions have escapes, so a URI that repeats such a name would miss its folder.
+        The names of partition folders contain percent escapes. A URI that copies such a name is unescaped, and so
+        refers to a different folder. Raises ValueError if the folder with the literal name exists.
         """
         store, folder = self.resolve(path)
         if isinstance(path, str) and "%" in path and not self._is_given and not path.startswith("local://"):
@@ -100,7 +101,7 @@ class Places:
 
 
 def _with_literal_key(text: str) -> str:
-    """Returns the URI in whose key no percent sign is an escape."""
+    """Returns the URI with each percent sign in its key escaped, so that the key is read literally."""
     if "://" not in text:
         return text
     uri = Uri.parse(text)
@@ -124,7 +125,7 @@ def infos_of(paths: Sequence[tuple[Store, str]]) -> list[FileInfo]:
 
 
 def has_extension(path: str, extensions: Sequence[str]) -> bool:
-    """Reports whether a name ends in one of the extensions, in any case, and perhaps that of a compression."""
+    """Reports whether a name ends in one of the extensions, ignoring case. A compression suffix may follow it."""
     return path.lower().endswith(
         tuple(f".{each.lower().lstrip('.')}{packed}" for each in extensions for packed in ("", *COMPRESSIONS.values()))
     )
@@ -136,10 +137,10 @@ def find(
     ignore_missing: bool,
     others: list[File] | None = None,
 ) -> list[File]:
-    """Returns the files that are named, match a pattern or lie in a folder.
+    """Returns the files that are named, that match a pattern, or that are in a named folder.
 
-    Of the latter only those with the extensions, and no hidden ones. Those with other extensions are added to
-    ``others``.
+    From a folder, it returns only files that have one of the extensions and are not hidden. Files with other extensions
+    are added to ``others``.
     """
     others = [] if others is None else others
     infos = infos_of(paths)
@@ -186,7 +187,7 @@ def check_shared(files: Sequence[File]) -> None:
 
 
 def _is_hidden(name: str) -> bool:
-    """Tells what tools leave beside data, such as .DS_Store, _SUCCESS and __MACOSX."""
+    """Reports whether a file is one that tools leave beside data, such as .DS_Store, _SUCCESS or __MACOSX."""
     return name.startswith(".") or (name.startswith("_") and "=" not in name)
 
 

@@ -1,8 +1,8 @@
 """Writing a folder of files.
 
-On a local disk, tasks write into a hidden folder, from which the files are moved when all tasks have succeeded: a write
-that fails adds nothing. Object stores have no cheap move, so there the files get their names at once, and are deleted
-if the write fails. When it succeeds, the files that only a failed attempt of a task has written are deleted.
+On a local disk, tasks write into a hidden folder. The files are moved out of it when all tasks have succeeded, so a
+failed write adds nothing. Object stores have no cheap move, so tasks write directly into the target folder, and the
+files are deleted if the write fails. After a successful write, the files that only failed attempts wrote are deleted.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ logger = logging.getLogger("mobula.data")
 
 _OPEN_FILES_MAX = 64
 _UNFINISHED = ".writing-"
-"""Begins the name of the hidden folder, which stays if the program is killed."""
+"""The prefix of the hidden folder's name. The folder remains if the program is killed."""
 
 
 class SaveMode(enum.StrEnum):
@@ -91,7 +91,7 @@ class WriteOptions(ComputeOptions, total=False):
 
 
 def new_write_id() -> str:
-    """Returns how the names of a new write's files start. They sort after those of earlier writes."""
+    """Returns the prefix for the file names of a new write. The names sort after those of earlier writes."""
     return f"{time.time_ns():x}{os.urandom(2).hex()}"
 
 
@@ -178,7 +178,7 @@ class FileSink(Datasink[list[str]]):
         self._is_local = self._store.is_local
         if is_node_local(path):
             self.supports_distributed_writes = False
-        # of the write that has begun: how its files' names start, and where tasks put them
+        # The prefix of the current write's file names, and the folder in which its tasks put the files.
         self._id = self._target = ""
 
     def get_name(self) -> str:
@@ -194,7 +194,7 @@ class FileSink(Datasink[list[str]]):
 
     @staticmethod
     def describe(block: Block) -> unify.BlockSchema:
-        """Returns what `rewrites` must know of a block that is written."""
+        """Returns the description of a written block that `rewrites` needs."""
         empty = (name for name in block.column_names if tensors.has_no_elements(block[name]))
         return unify.BlockSchema(block.schema, tuple(dict.fromkeys([*tables.null_columns(block), *empty])))
 
@@ -238,7 +238,7 @@ class FileSink(Datasink[list[str]]):
 
     def _write_files(self, blocks: Iterable[Block], name_of: Callable[[int], str]) -> list[str]:
         names: list[str] = []
-        files: dict[str, _OpenFile] = {}  # by their folders, the oldest first
+        files: dict[str, _OpenFile] = {}  # The open file of each folder, oldest first.
         with contextlib.ExitStack() as closer:
             for folder, block in itertools.chain.from_iterable(map(self._partitions, filter(len, blocks))):
                 while len(block):
@@ -327,7 +327,8 @@ class FileSink(Datasink[list[str]]):
                 if self._finish_replacing(path):
                     return []
                 raise
-            tables.check_columns(schema.names, first.column_names)  # an option of the writer may have renamed them
+            # An option of the writer may have renamed the columns.
+            tables.check_columns(schema.names, first.column_names)
             file = self._open(new_name, unify.conform_for_files(first, schema), closer)
             for block in itertools.chain([first], blocks):
                 file.append(unify.conform_for_files(block, schema))
@@ -335,9 +336,9 @@ class FileSink(Datasink[list[str]]):
         return []
 
     def _finish_replacing(self, path: str) -> bool:
-        """Replaces an incomplete file, if a task was killed while it copied the replacement over it.
+        """Finishes replacing a file that a killed task left incomplete while it copied the replacement.
 
-        Reports whether that was so.
+        Reports whether it found a replacement.
         """
         found = [
             info
@@ -369,7 +370,7 @@ class FileSink(Datasink[list[str]]):
         kept = set(names)
         depth = len(self._partition_by) + 1
 
-        def is_surplus(path: str) -> bool:  # A listing may spell the folder in another way than the program does.
+        def is_surplus(path: str) -> bool:  # A listing may spell the folder differently than the program does.
             return (
                 "/".join(path.split("/")[-depth:]) not in kept
                 if self._is_own(path)
@@ -378,7 +379,7 @@ class FileSink(Datasink[list[str]]):
 
         if self._mode == SaveMode.OVERWRITE or not self._is_local:
             self._delete(is_surplus)
-        # This comes last, because the files of this write are known by their names.
+        # Renaming comes last, because the files of this write are recognized by their original names.
         at_once(
             lambda name: self._store.move(f"{self._folder}/{name}", f"{self._folder}/{renamed[name]}"), list(renamed)
         )
@@ -401,7 +402,7 @@ class FileSink(Datasink[list[str]]):
         return renamed
 
     def on_write_failed(self, error: BaseException) -> None:
-        with contextlib.suppress(OSError):  # the write's own error is the one to tell
+        with contextlib.suppress(OSError):  # The error of the write itself is the one to report.
             if self._is_local:
                 self._store.delete_folder(self._target)
             else:
@@ -413,7 +414,7 @@ class FileSink(Datasink[list[str]]):
     def _delete(self, is_unwanted: Callable[[str], bool]) -> None:
         """Deletes the files in the folder whose paths meet a condition."""
         if self._is_local:
-            # which, unlike Arrow's listing, follows no link
+            # Unlike Arrow's listing, os.walk does not follow links.
             for folder, folders, names in os.walk(self._folder, topdown=False):
                 for path in filter(is_unwanted, (os.path.join(folder, name) for name in names + folders)):
                     if os.path.islink(path) or not os.path.isdir(path):

@@ -28,7 +28,7 @@ def constant_bounds(name: str, value: object, kind: pa.DataType) -> Bounds:
         return Bounds()
     try:
         return Bounds.of_constant(unify.convert(name, pa.repeat(value, 1), kind)[0].as_py())
-    except (ValueError, OverflowError):  # The task that reads the file reports that.
+    except (ValueError, OverflowError):  # The task that reads the file reports the error.
         return Bounds()
 
 

@@ -21,19 +21,20 @@ from mobula.data.datasource import Datasink, TaskContext
 _FETCH_ROWS = 4096
 _SEND_ROWS = 1000
 _SEND_BYTES = 512 << 10
-"""MySQL's driver joins the rows of one call into one statement, and older servers accept only 4 MiB.
+"""The most data that one call sends.
 
-A character takes up to four bytes there, and escapes can double the size of bytes.
+MySQL's driver joins the rows of one call into one statement, and older servers accept only 4 MiB. A character takes up
+to four bytes in the statement, and escapes can double the size of binary values.
 """
 _NAMED_PLACEHOLDER = re.compile(r"""'[^']*'|"[^"]*"|--.*|/\*[\s\S]*?\*/|(?<![:@$\w])[:@$]([^\W\d]\w*)|%\(([^)]+)\)s""")
-"""Matches :name, @name, $name and %(name)s in its groups.
+"""Matches :name, @name, $name and %(name)s, and captures the name.
 
-It also matches texts and comments, so that it finds no placeholder in them.
+It also matches string literals and comments, so that placeholders inside them are ignored.
 """
 
 
 class Connection(Protocol):
-    """What is used of a connection."""
+    """The methods of a database connection that this module uses."""
 
     def cursor(self) -> Any: ...
     def commit(self) -> object: ...
@@ -51,10 +52,10 @@ def _check_factory(connect: object) -> None:
 
 @dataclass(frozen=True)
 class SQLSource(Source):
-    """The rows of a query, which one task fetches. ``rows_wanted`` is how many of them the plan takes at most.
+    """The rows of a query, which one task fetches. ``rows_wanted`` is the most rows that the plan needs.
 
-    The task closes its connection before it gives the first block. A task pauses while later stages are busy, and MySQL
-    drops a client that leaves a result unread for a minute.
+    The task closes its connection before it gives the first block. This is because a task pauses while later stages are
+    busy, and MySQL drops a client that leaves a result unread for a minute.
     """
 
     sql: str

@@ -76,9 +76,10 @@ def _column(values: Sequence[Any]) -> Column:
 
 
 def _is_kept(given: object, stored: Any) -> bool:
-    """Reports whether Arrow has kept a value.
+    """Reports whether Arrow has stored a value unchanged.
 
-    Arrow gives a dict the keys of all others, drops the offset of a time, and turns a bool among floats into a number.
+    Arrow adds the keys of all other dicts to a dict, drops the offset of a time, and turns a bool among floats into a
+    number.
     """
     if isinstance(given, dict):
         return (

@@ -43,7 +43,10 @@ _NOT_TEXT = {
 
 
 def encoding_of(open_file: Opener, given: str | None) -> str:
-    """Returns the encoding of a file: the one that its first bytes show, else the one given, else UTF-8."""
+    """Returns the encoding of a file.
+
+    The encoding that its first bytes show takes precedence over the given one. The default is UTF-8.
+    """
     with open_file() as stream:
         head = stream.read(10)
     for magic, what in _NOT_TEXT.items():
@@ -56,7 +59,7 @@ def encoding_of(open_file: Opener, given: str | None) -> str:
 
 
 def wrong_encoding(where: str, encoding: str) -> ValueError:
-    """Returns the error for bytes that are no text."""
+    """Returns the error for bytes that are not valid in an encoding."""
     return ValueError(
         f'{where} is not {encoding.upper()}: give the encoding, such as encoding="cp1252" for a file from Windows'
     )
@@ -79,9 +82,9 @@ def open_text(open_file: Opener, encoding: str | None) -> Iterator[io.TextIOWrap
 
 @contextmanager
 def open_utf8(open_file: Opener, encoding: str | None) -> Iterator[Callable[[int], bytes]]:
-    """Opens a text file, and gives a function that reads about so many bytes of it as UTF-8.
+    """Opens a text file, and gives a function that reads about a given number of bytes of it as UTF-8.
 
-    The function returns nothing at the end.
+    The function returns empty bytes at the end.
     """
     encoding = encoding_of(open_file, encoding)
     with _decoding(), open_file() as stream:
@@ -95,15 +98,15 @@ def open_utf8(open_file: Opener, encoding: str | None) -> Iterator[Callable[[int
 
 
 def decoded(data: bytes) -> str:
-    """Returns the text of UTF-8. Raises ValueError, which names the remedy, for other bytes."""
+    """Decodes UTF-8. For invalid bytes, it raises a ValueError that suggests a fix."""
     with _decoding():
         return data.decode()
 
 
 def has_match(data: bytes, pattern: str) -> bool:
-    """Searches bytes with a regular expression of Arrow.
+    """Searches bytes with Arrow's regular expressions.
 
-    On a long text, that is several times faster than one of Python.
+    On a long text, they are several times faster than Python's.
     """
     offsets = pa.py_buffer((0).to_bytes(8, "little") + len(data).to_bytes(8, "little"))
     text = pa.Array.from_buffers(pa.large_binary(), 1, [None, offsets, pa.py_buffer(data)])
@@ -112,7 +115,7 @@ def has_match(data: bytes, pattern: str) -> bool:
 
 def count_lines(data: bytes) -> int:
     """Returns the number of line ends in a text."""
-    # NumPy counts several times faster than the method of bytes.
+    # NumPy counts several times faster than bytes.count.
     return int(np.count_nonzero(np.frombuffer(data, np.uint8) == ord("\n"))) or data.count(b"\r")
 
 

@@ -1,7 +1,7 @@
 """Reading WebDataset shards: tar files in which adjacent members with the same base name are one row.
 
-The package webdataset groups and decodes the members. Its own loop over a tar file takes a damaged header for the end,
-and would lose the remaining rows without an error, so this module has another.
+The package webdataset groups and decodes the members. Its loop over a tar file mistakes a damaged header for the end of
+the file, and would silently lose the remaining rows. This module therefore has its own loop.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class ShardReader:
         try:
             with tarfile.open(fileobj=stream, mode="r|*", tarinfo=_CheckedHeader) as archive:
                 while (member := archive.next()) is not None:
-                    vars(archive)["members"].clear()  # It would keep the headers of all members.
+                    vars(archive)["members"].clear()  # tarfile would keep the headers of all members.
                     name = member.name
                     for renaming in self.renamings:
                         name = renaming(name) if callable(renaming) else name.replace(*renaming)
@@ -89,7 +89,7 @@ class ShardReader:
             if name in ("__key__", "__url__")
             or (_is_chosen(name, self.suffixes) and (self.wanted is None or name in self.wanted))
         }
-        row["__url__"] = row.pop("__url__")  # It is the last column.
+        row["__url__"] = row.pop("__url__")  # This makes it the last column.
         for decoder in self.decoders:
             row = decoder(row) if callable(decoder) else self._decoded(row, as_pillow=decoder == "PIL")
         return _expanded(row) if self.expands_json else row
@@ -179,7 +179,8 @@ class WebDatasetSource(FileSource):
         self._reader = reader
 
     def narrowed(self, names: Sequence[str]) -> Source:
-        if self._reader.expands_json or any(map(callable, self._reader.decoders)):  # They may use any member.
+        # A custom decoder or the expansion of JSON may use any member.
+        if self._reader.expands_json or any(map(callable, self._reader.decoders)):
             return self
         source = copy.copy(self)
         source._decode = source._reader = replace(self._reader, wanted=frozenset(names))

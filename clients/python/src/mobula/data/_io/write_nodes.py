@@ -61,7 +61,7 @@ class Rewrite(Producer):
 
 
 class WriteAfterFirstBlock(Node):
-    """Calls a function in the program with the schema of the first block, and only then starts the tasks of a step."""
+    """Calls a function in the driver with the schema of the first block, and only then starts the tasks of a step."""
 
     has_stage = True
 

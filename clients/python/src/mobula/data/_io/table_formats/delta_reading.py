@@ -102,7 +102,10 @@ class DeltaSource(TableSource):
 
 
 def _checked(filters: PartitionFilters, partition_columns: Sequence[str]) -> PartitionFilters:
-    """Raises ValueError unless filters name only partition columns. For other columns, deltalake keeps more rows."""
+    """Raises ValueError unless the filters name only partition columns.
+
+    For other columns, deltalake would also keep rows that do not match.
+    """
     groups: Any = filters if all(isinstance(each, list) for each in filters) else [filters]
     for group in groups or [[]]:
         if not group or not all(isinstance(each, tuple) and len(each) == 3 for each in group):

@@ -1,8 +1,8 @@
 """Writing a Delta Lake table.
 
-Usually the tasks write the table's Parquet files, and the program adds them to the log. That cannot check constraints,
-compute generated columns, or change the schema in the same commit as an append. In those cases the tasks' files are
-temporary, and the program passes their rows to the writer of deltalake.
+Usually the tasks write the table's Parquet files, and the driver adds them to the log. This method cannot check
+constraints, compute generated columns, or change the schema in the same commit as an append. In those cases the tasks'
+files are temporary, and the driver passes their rows to deltalake's writer.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from mobula.data._io.table_formats.sink import Writer
 from mobula.data._lazy import pa, pc
 
 _FILE_BYTES = 128 << 20
-"""A task holds up to about so many bytes of rows before it writes their files."""
+"""A task buffers about this many bytes of rows before it writes their files."""
 _COLUMNS_WITH_STATISTICS = 32
 _TEXT_BOUND_MAX = 64
 _PLAIN_FEATURES = frozenset({"appendOnly", "invariants", "timestampNtz", "deletionVectors"})
-"""The features that ask nothing of a writer that adds files, unless the schema has invariants."""
+"""The table features that need no support from a writer that only adds files, unless the schema has invariants."""
 
 
 class WrittenFile(NamedTuple):
@@ -76,7 +76,7 @@ class DeltaTransaction:
         self._is_direct = True
 
     def begin(self, schema: pa.Schema) -> Writer[list[WrittenFile]]:
-        """Chooses the schema of the table, and how the rows get there."""
+        """Chooses the schema of the table, and whether the tasks' files are added directly or copied."""
         import deltalake
 
         old = pa.schema(self._table.schema().to_arrow() if self._table else [])
@@ -130,7 +130,10 @@ class DeltaTransaction:
                     self._folder.delete(file.path)
 
     def _retries(self) -> Any:
-        """Returns the properties of the commit. An overwrite that is retried would keep rows that others have added."""
+        """Returns the commit's properties.
+
+        An overwrite is not retried, as it would keep rows that others have added.
+        """
         from deltalake import CommitProperties
 
         return CommitProperties(max_commit_retries=0) if self._mode == SaveMode.OVERWRITE else None
@@ -223,7 +226,7 @@ class _FileWriter:
 
 
 def _partition_value(column: str, value: object) -> str | None:
-    """Returns a value as the log has it."""
+    """Returns a partition value in the form that the log stores."""
     if value == "" or isinstance(value, bytes | float | list | dict):
         raise ValueError(
             f"column {column!r} has the value {value!r}, but a partition needs an integer, a decimal, a boolean, "
@@ -248,7 +251,7 @@ def _statistics(rows: Block) -> str:
 
 
 def _bounds(values: Column) -> Sequence[object]:
-    """Returns the lowest and the highest value as JSON has them, or nothing if no reader could rely on them."""
+    """Returns the lowest and the highest value in their JSON form, or nothing if readers could not rely on them."""
     kind = values.type
     if values.null_count == len(values):
         return ()

@@ -15,7 +15,7 @@ from mobula.data._engine.conditions import AllOf, Comparison, Condition
 from mobula.data._lazy import pa
 
 _MEMBERS_MAX = 1000
-"""Longer lists take the libraries more time to parse than they save."""
+"""The longest "in" list that is passed on. Parsing a longer list costs the libraries more time than it saves."""
 
 
 def is_portable(comparison: Comparison, kind: pa.DataType) -> bool:

@@ -35,7 +35,7 @@ def load_table(identifier: str, catalog_options: Mapping[str, Any] | None) -> An
 
 
 def arrow_schema(schema: Any) -> pa.Schema:
-    """Returns a schema of PyIceberg as one of Arrow."""
+    """Converts a PyIceberg schema to an Arrow schema."""
     from pyiceberg.io.pyarrow import schema_to_pyarrow
 
     return schema_to_pyarrow(schema, include_field_ids=False)
@@ -58,7 +58,7 @@ def planned_files(scan: Any, condition: Condition | None) -> list[Any]:
     """Returns the tasks of a scan for the files that may have a row that meets a condition."""
     try:
         return list(scan.filter(to_predicate(condition)).plan_files())
-    except TypeError:  # PyIceberg fails if it has to order a constant and the null of a partition that it keeps.
+    except TypeError:  # PyIceberg fails when it compares a constant with the null value of a partition that it keeps.
         return list(scan.plan_files())
 
 
@@ -92,7 +92,7 @@ class FileReader:
 
         keep_null_collections()
         left = self.limit
-        for task in tasks:  # ArrowScan would read all files into memory at once.
+        for task in tasks:  # One file is scanned at a time, because ArrowScan would read all files into memory at once.
             if left == 0:
                 return
             scan = ArrowScan(self.metadata, self.io, self.projection, self.row_filter, self.case_sensitive, left)
@@ -120,11 +120,11 @@ class IcebergSource(TableSource):
         super().__init__(schema, list(dict.fromkeys(scan.selected_fields)) if is_ordered else None)
 
     def _can_pass(self, comparison: Comparison) -> bool:
-        # The limit counts the rows before the plan's filter.
+        # The scan's limit must count the rows before the plan's filter, so a scan with a limit gets no filter.
         return self._scan.limit is None and is_stable(self._scan.table_metadata, self._projection, comparison.column)
 
     def _planned(self) -> list[Any]:
-        """Returns the files that may have wanted rows. All copies of the source share what has been planned."""
+        """Returns the files that may have wanted rows. All copies of the source share the cached results."""
         if self._condition not in self._tasks:
             self._tasks[self._condition] = planned_files(self._scan, self._condition)
         return self._tasks[self._condition]

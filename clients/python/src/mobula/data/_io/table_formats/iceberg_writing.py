@@ -34,7 +34,7 @@ from mobula.data._io.table_formats.sink import Writer
 from mobula.data._lazy import np, pa, pc
 
 _FILE_BYTES = 128 << 20
-"""A task holds up to about so many bytes of rows before it writes their files."""
+"""A task buffers about this many bytes of rows before it writes their files."""
 _RANGE: tuple[Operator, Operator] = (">=", "<=")
 
 Runner: TypeAlias = Callable[[list[Work]], Block]
@@ -157,7 +157,7 @@ class IcebergTransaction:
         write = self._writer(())
         read = FileReader(write.metadata, write.io, write.metadata.schema(), AlwaysTrue())
         results = self._run([Work(partial(_replace, read, write, removal.matches, task)) for task in tasks])
-        if len(results) < len(tasks):  # The program lets the run leave out failed tasks.
+        if len(results) < len(tasks):  # Results are missing if the program allows the run to leave out failed tasks.
             raise RuntimeError("the write has changed nothing, because it could not rewrite all files of the table")
         return [each for each in columns.to_list(results["replacement"]) if each is not None]
 

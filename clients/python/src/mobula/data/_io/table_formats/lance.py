@@ -23,9 +23,9 @@ _OPTIONS_OF_ANY_SCAN = frozenset(
     "columns filter fragments batch_size batch_size_bytes batch_readahead fragment_readahead io_buffer_size "
     "late_materialization use_stats use_scalar_index".split()
 )
-"""The options that give the same rows if each fragment is scanned alone, and with fewer columns or a stricter filter.
+"""The options that allow each fragment to be scanned separately, and with fewer columns or a stricter filter.
 
-Others, such as a limit or a search for the nearest vectors, need one scan of the whole dataset.
+Other options, such as a limit or a search for the nearest vectors, need one scan of the whole dataset.
 """
 
 
@@ -72,7 +72,7 @@ class LanceSource(TableSource):
                 ids = list(sizes) if "fragments" in self._options else None
                 pieces.append(Piece(partial(_scan, dataset, ids, options), None, sum(sizes.values())))
                 continue
-            # If a dataset has none of the columns, one of its own gives the number of rows.
+            # If a dataset has none of the wanted columns, its first column is read to get the number of rows.
             options["columns"] = [name for name in self._schema.names if name in schema.names] or schema.names[:1]
             if self._condition is not None:
                 passed = to_sql(self._condition, "`")
@@ -171,7 +171,7 @@ def _opened(uri: str, storage_options: Mapping[str, str] | None) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class _FragmentWriter:
-    """Writes the fragments of a task. If it ``selects``, it leaves out the columns that the schema lacks."""
+    """Writes the fragments of a task. With ``selects``, it leaves out the columns that the schema lacks."""
 
     uri: str
     schema: pa.Schema
@@ -189,7 +189,7 @@ class _FragmentWriter:
                     if self.selects and (kept := [name for name in block.column_names if name in self.schema.names]):
                         block = block.select(kept)
                     yield from schemas.fitted(block, self.schema).to_batches()
-            except Exception as error:  # Lance would keep only its text.
+            except Exception as error:  # Lance would keep only the text of the exception.
                 errors.append(error)
 
         fragments = write_fragments(

@@ -1,4 +1,4 @@
-"""What the libraries of the table formats need."""
+"""Helpers for using the libraries of the table formats."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ _ADVICE = "If the rows differ in their columns or types, call materialize() befo
 
 
 def in_common_types(schema: pa.Schema) -> pa.Schema:
-    """Returns a schema with the types that both Iceberg and Delta Lake have, where a column has a similar type."""
+    """Returns the schema with each type replaced by a similar one that Iceberg and Delta Lake both have, if any."""
     return pa.schema({field.name: _common(field.type) for field in schema})
 
 
@@ -44,7 +44,7 @@ def _common(kind: pa.DataType) -> pa.DataType:
 
 
 def _family(kind: pa.DataType) -> str:
-    """Returns a name that types share if a checked cast between them keeps the meaning of a value."""
+    """Returns the name of a type's family. A checked cast within a family keeps the meaning of a value."""
     if isinstance(kind, pa.BaseExtensionType):
         return _family(kind.storage_type)
     if pa.types.is_dictionary(kind):
@@ -83,7 +83,7 @@ def _has_null_type(kind: pa.DataType) -> bool:
 
 
 def extended(table: pa.Schema, rows: pa.Schema) -> pa.Schema:
-    """Returns the schema of a table with the columns and nested fields that only some new rows have."""
+    """Returns the schema of a table, extended by the columns and nested fields that only the new rows have."""
     return pa.schema(_extended_fields(table, rows))
 
 
@@ -147,7 +147,10 @@ def _plain(values: Column) -> Column:
 
 
 def _converts(old: pa.DataType, new: pa.DataType) -> bool:
-    """Reports whether Arrow's checked cast keeps all values. It would also parse texts and drop fields."""
+    """Reports whether Arrow's checked cast keeps all values.
+
+    The cast alone is not a sufficient check, because it also parses strings and drops fields.
+    """
     if pa.types.is_null(old) or (pa.types.is_integer(old) and pa.types.is_decimal(new)):
         return True
     if columns.special(old) or _family(old) != _family(new):

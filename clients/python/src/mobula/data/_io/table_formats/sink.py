@@ -1,4 +1,4 @@
-"""What the writers of the table formats share."""
+"""Code that the writers of the table formats share."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from mobula.data.datasource import Datasink, WriteResult
 T = TypeVar("T")
 
 _SAMPLED_BLOCKS = 4
-"""The schema of a write is that of as many rows as fill so many blocks of the run's target size."""
+"""The schema of a write is taken from its first rows, up to this many blocks of the run's target size."""
 
 Writer: TypeAlias = Callable[[Iterable[Block], TaskContext], T]
 """Stores blocks in files whose names no other call uses, and describes those files."""
 
 
 class Transaction(Protocol[T]):
-    """One change of a table. It stays in the program."""
+    """One change of a table. The object stays in the driver, and is not sent to tasks."""
 
     def begin(self, schema: pa.Schema) -> Writer[T]:
-        """Returns what the tasks call, given the schema of the first rows. It does not change the table."""
+        """Returns the writer that the tasks call, given the schema of the first rows. It does not change the table."""
         ...
 
     def commit(self, written: list[T]) -> None:
@@ -36,7 +36,7 @@ class Transaction(Protocol[T]):
 
 
 def checked_mode(function: str, mode: str, allowed: Sequence[SaveMode]) -> SaveMode:
-    """Returns a mode. Raises ValueError if a writer does not have it."""
+    """Converts a mode to a SaveMode. Raises ValueError if the writer does not support it."""
     if mode not in allowed:
         raise ValueError(f"the mode of {function} must be one of {[each.value for each in allowed]}, not {str(mode)!r}")
     return SaveMode(mode)
@@ -66,7 +66,7 @@ class TableSink(Datasink[T], Generic[T]):
         self._writer = self._transaction.begin(schema)
 
     def on_write_start(self, schema: pa.Schema | None = None) -> None:
-        """Does nothing. Because it takes a schema, no task starts before the input has called `begin`."""
+        """Does nothing. Its ``schema`` parameter makes the tasks wait until the input has called `begin`."""
 
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> T:
         assert self._writer is not None, "invariant: the transaction has begun"
@@ -77,7 +77,7 @@ class TableSink(Datasink[T], Generic[T]):
 
 
 class SampleSchema(Node):
-    """Holds back the first rows, and calls a function in the program with the schema that holds all of them."""
+    """Holds back the first rows, and calls a function in the driver with their common schema."""
 
     name = "SampleSchema"
 

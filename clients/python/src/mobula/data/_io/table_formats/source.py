@@ -1,4 +1,4 @@
-"""What the readers of the table formats share."""
+"""Code that the readers of the table formats share."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ _GROWTH = 3
 
 
 class Piece(NamedTuple):
-    """What one call reads, with its exact number of rows if that is known, and the stored size of all its columns."""
+    """The part of a table that one call reads.
+
+    ``rows`` is its exact number of rows, if that is known. ``stored_bytes`` is the stored size of all its columns.
+    """
 
     read: Callable[[], Iterable[Block]]
     rows: int | None
@@ -88,7 +91,7 @@ def known_rows(pieces: Iterable[Piece]) -> int | None:
 
 
 def _with_schema(read: Callable[[], Iterable[Block]], schema: pa.Schema) -> Iterator[Block]:
-    """Yields blocks with a schema, and an empty one if there is no other."""
+    """Yields the blocks converted to a schema, or one empty block if there are no rows."""
     is_empty = True
     for block in filter(len, read()):
         is_empty = False
