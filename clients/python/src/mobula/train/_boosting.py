@@ -1,4 +1,4 @@
-"""What the trainers for XGBoost and LightGBM have in common."""
+"""Code that the trainers for XGBoost and LightGBM share."""
 
 from __future__ import annotations
 
@@ -110,9 +110,9 @@ def _check_own_function(function: Callable[..., object] | None, **options: objec
 
 
 def train_options(config: Metrics) -> Metrics:
-    """Returns the further keywords for the package's ``train``.
+    """Returns the extra keyword arguments for the package's ``train``.
 
-    They are those of the trainer, and those that a search has put into train_loop_config.
+    They come from the trainer, and from values that a search has put into train_loop_config.
     """
     return {name: value for name, value in config.items() if name not in (*_TUNABLE, "_datasets", "_checkpoints")}
 

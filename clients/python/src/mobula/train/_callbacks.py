@@ -1,4 +1,4 @@
-"""Who is told of a training, in the driver."""
+"""The callbacks that receive the events of a training run in the driver."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which part of each dataset a worker reads."""
+"""Decides which part of each dataset a worker reads."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ class DataConfig:
         """
         names = datasets if self.datasets_to_split == "all" else self.datasets_to_split
         if datasets and (unknown := [name for name in names if name not in datasets]):
-            # A list may name a dataset that only some runs have, so it is refused only if it splits nothing.
+            # A list may name a dataset that only some runs have. It is refused only if no dataset would be split.
             if world_size > 1 and len(unknown) == len(names):
                 advice = f"every worker would read all rows, so name some of {list(datasets)}"
                 raise unsupported(f"datasets_to_split={unknown}, which names none of the datasets", advice)

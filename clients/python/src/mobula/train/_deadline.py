@@ -1,4 +1,4 @@
-"""Waiting that says what it waits for, and ends."""
+"""Time limits for waits, with messages that tell the user what is being waited for."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ _LIMIT_S = 1800.0  # limits.md: trainWait
 
 
 def say(text: str) -> None:
-    """Tells the user of the training's course."""
+    """Prints a message about the progress of the training run."""
     print(f"mobula.train: {text}", file=sys.stderr, flush=True)
 
 
 class Deadline:
-    """One wait. Its limit in seconds is in an environment variable, where a negative number means none."""
+    """The time limit of one wait. An environment variable sets it in seconds. A negative number means no limit."""
 
     def __init__(self, variable: str, quiet_s: float) -> None:
         self._variable = variable
@@ -28,7 +28,7 @@ class Deadline:
         self._began = time.monotonic()
 
     def check(self, awaited: str) -> None:
-        """Says what is awaited, at ever longer intervals. Raises TrainingFailedError at the limit."""
+        """Prints what is being waited for, at growing intervals. Raises TrainingFailedError at the limit."""
         waited = time.monotonic() - self._began
         if 0 <= float(os.environ.get(self._variable, _LIMIT_S)) <= waited:
             raise TrainingFailedError(f"waited {waited:.0f} s in vain for {awaited}; {self._variable} sets this limit")

@@ -1,4 +1,4 @@
-"""How a training fails."""
+"""The errors of a training run."""
 
 from __future__ import annotations
 
@@ -30,8 +30,9 @@ class WorkerGroupError(TrainingFailedError):
 
 
 def of_workers(failures: Mapping[int, BaseException]) -> WorkerGroupError:
-    """Returns the error for failures in the order in which they came. Its first line names the likely origin."""
-    # Whoever spoke to a worker that died raises too, and may be heard first.
+    """Returns the error for worker failures, given in order of arrival. Its first line names the likely cause."""
+    # Deaths are listed first. A rank that was communicating with a dead worker raises an exception too, and that
+    # exception may arrive before the death is reported.
     ranks = sorted(failures, key=lambda rank: isinstance(failures[rank], RayTaskError))
     alike: dict[str, list[int]] = {}
     for rank in ranks:
@@ -42,7 +43,7 @@ def of_workers(failures: Mapping[int, BaseException]) -> WorkerGroupError:
     error = WorkerGroupError(
         "\n".join(lines), {rank: e.cause if isinstance(e, RayTaskError) else e for rank, e in failures.items()}
     )
-    error.__cause__ = failures[ranks[0]].with_traceback(None)  # its text has the frames of the worker
+    error.__cause__ = failures[ranks[0]].with_traceback(None)  # Its text already has the worker's traceback.
     return error
 
 

@@ -1,4 +1,4 @@
-"""A group of workers that start and end together."""
+"""A group of workers that start and stop together."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 LOOPBACK = "127.0.0.1"
 _GRACE_S = 1.0
-"""How long after one failure those of other ranks are waited for."""
+"""How long to wait for the failures of other ranks after the first failure."""
 
 
 class _Place(NamedTuple):
@@ -58,7 +58,7 @@ def _sharing_gpus(runtime_env: Any, group_id: str, first_bundle: int) -> dict[st
 def _gpu_order(places: Sequence[_Place]) -> list[str]:
     """Returns the GPUs of the workers of one node.
 
-    They are in the order in which a worker that sees all of them numbers them.
+    They are in the order of the device numbers that they have in a worker that sees all of them.
     """
     gpus = {gpu for place in places for gpu in place.gpus}
     return places[0].visible if gpus == set(places[0].visible) else sorted(gpus, key=lambda gpu: (len(gpu), gpu))
@@ -99,7 +99,7 @@ class TrainWorker:
     """The actor of one rank."""
 
     def join(self, context: Context, environment: Mapping[str, str]) -> None:
-        """Takes a rank, for the life of the process."""
+        """Assigns a rank to this worker for the life of the process."""
         os.environ.update(environment)
         if (task := current.get()) is not None:
             name_output(task.display_name)
@@ -120,7 +120,7 @@ class TrainWorker:
         return self._session.begin(function)
 
     def advance(self, answer: object) -> Event:
-        """Runs it up to its next event."""
+        """Runs the training function up to its next event."""
         return self._session.advance(answer)
 
     def ping(self) -> None:
@@ -163,14 +163,14 @@ class WorkerGroup:
     def _start(
         cls, name: str, reservation: Reservation, config: BackendConfig, context: Context, runtime_env: object
     ) -> Iterator[WorkerGroup]:
-        """Is `start` for workers that are shown under a name."""
+        """Like `start`, but the workers are shown under ``name``."""
         group = cls(config)
         bundles = reservation.group.bundle_specs
         first = len(bundles) - reservation.size
         if group._backend.share_cuda_visible_devices and bundles[first].get("GPU"):
             runtime_env = _sharing_gpus(runtime_env, reservation.group.id.hex(), first)
         health_s = _health.timeout_s()
-        # a subclass may change settings before the import
+        # The attribute is not inherited, because a subclass may need to change settings before the import.
         actor = _worker_class(vars(type(group._backend)).get("_first_imports", ()), health_s is not None)
         actor = cast(Any, named_class(actor, name))
         try:
@@ -206,7 +206,7 @@ class WorkerGroup:
             nodes.setdefault(place.node, []).append((worker, place))
         gpus = {node: _gpu_order([place for _, place in local]) for node, local in nodes.items()}
         for local in nodes.values():
-            # frameworks take LOCAL_RANK for the device
+            # Frameworks use LOCAL_RANK as the device number.
             local.sort(key=lambda entry: [gpus[entry[1].node].index(gpu) for gpu in entry[1].gpus])
         self.workers = [worker for local in nodes.values() for worker, _ in local]
         self.node_ids = [node for node, local in nodes.items() for _ in local]
@@ -219,7 +219,7 @@ class WorkerGroup:
                 and gpus[node]
                 and any(place.visible != gpus[node] for _, place in local)
             ):
-                # a node of an earlier version ignores MOBULA_SHARED_GPUS
+                # A node of an earlier version ignores MOBULA_SHARED_GPUS.
                 of_node["CUDA_VISIBLE_DEVICES"] = ",".join(gpus[node])
             for local_rank, (worker, _) in enumerate(local):
                 ranks: dict[str, Any] = {
@@ -269,11 +269,11 @@ class WorkerGroup:
 def gather(
     refs: Sequence[ObjectRef[T]], ranks: Sequence[int] = (), health: _health.HealthCheck | None = None
 ) -> list[T]:
-    """Returns the results of one call on each worker, or on those of some ranks.
+    """Returns the results of one call on each worker, or on the workers of ``ranks``.
 
-    Raises WorkerGroupError soon after one has failed, because the others may wait for it for ever. Raises
-    TrainingFailedError if some ranks wait at a meeting to which others do not come. With ``health``, a worker that
-    does not answer has failed too.
+    Raises WorkerGroupError soon after one worker has failed, because the others may wait for it for ever. Raises
+    TrainingFailedError if some ranks wait too long in a collective call that the others do not make. With ``health``, a
+    worker that does not answer counts as failed too.
     """
     pending = dict(zip(refs, ranks or range(len(refs)), strict=True))
     values: dict[int, T] = {}
@@ -302,7 +302,8 @@ def gather(
                     meeting = value.kind, _deadline.Deadline(_deadline.MEETING, quiet_s=60)
     finally:
         for ref in pending:
-            ref.future()  # their workers are about to be killed, which is no error that somebody has overlooked
+            # Their workers are about to be killed. This keeps that from being printed as an unhandled error.
+            ref.future()
     if failures:
         raise _errors.of_workers(failures)
     return [values[rank] for rank in sorted(values)]

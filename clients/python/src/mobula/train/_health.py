@@ -30,12 +30,13 @@ def timeout_s() -> float | None:
 
 
 class HealthCheck:
-    """Keeps at most one call of ``ping`` under way to each worker."""
+    """Pings the workers, with at most one ``ping`` in flight for each."""
 
     def __init__(self, workers: Sequence[Any], seconds: float) -> None:
         self._workers = workers
         self._seconds = seconds
-        self._pings: dict[int, tuple[ObjectRef[None], float]] = {}  # by rank, each with the time when it was sent
+        # The ping of each rank, with the time when it was sent.
+        self._pings: dict[int, tuple[ObjectRef[None], float]] = {}
 
     def failures(self, ranks: Iterable[int]) -> dict[int, BaseException]:
         """Returns an error for each of these ranks that has not answered in time. Call it at short intervals."""

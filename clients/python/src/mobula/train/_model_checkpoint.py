@@ -1,4 +1,4 @@
-"""What the checkpoints of torch, XGBoost and LightGBM have in common."""
+"""Code that the checkpoints of torch, XGBoost and LightGBM share."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The local address and interface of a node. The address that a node advertises may be a name, or lie outside NAT."""
+"""The local address and interface of a node. Its advertised address may be a name, or an address outside a NAT."""
 
 from __future__ import annotations
 

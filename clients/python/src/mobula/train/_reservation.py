@@ -1,4 +1,4 @@
-"""How many workers there are, and the placement group that holds their resources."""
+"""Chooses the number of workers, and reserves their resources in a placement group."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from mobula.train._errors import TrainingFailedError
 from mobula.util.placement_group import PlacementGroup, placement_group, placement_group_table, remove_placement_group
 
 _LOOK_S = 3.0
-"""How long a size is waited for before the free room is looked at again."""
-_NOTHING = {"memory": 1.0}  # a bundle cannot be empty
+"""How long to wait for a placement group of one size before checking the free resources again."""
+_NOTHING = {"memory": 1.0}  # A bundle cannot be empty.
 
 
 class Reservation(NamedTuple):
@@ -38,7 +38,7 @@ class Demand:
     most: int
     each: Mapping[str, float]
     strategy: str
-    selectors: tuple[dict[str, str], ...] = ()  # one for each worker, or none
+    selectors: tuple[dict[str, str], ...] = ()  # One selector for each worker, or none at all.
 
     @classmethod
     def of(cls, scaling: ScalingConfig) -> Demand:
@@ -65,9 +65,9 @@ class Demand:
         return sum(map(bool, counts)) if self.strategy == "STRICT_SPREAD" else sum(counts)
 
     def _room(self, nodes: Sequence[Machine], running: int = 0) -> int:
-        """Returns how many workers after the running ones fit into the resources of the nodes.
+        """Returns how many workers fit on the nodes, starting with the one after the ``running`` workers.
 
-        It may be too high if different selectors overlap.
+        The result may be too high if different selectors overlap.
         """
         most = self._fit(node.resources for node in nodes)
         left: dict[frozenset[tuple[str, str]], int] = {}
@@ -84,7 +84,7 @@ class Demand:
         return self._room(Capacity.read().present)
 
     def size_beside(self, running: int) -> int:
-        """Returns the size that a group should have now, if so many of its workers hold their resources already."""
+        """Returns the size that a group should have, given that ``running`` workers already hold their resources."""
         labels = {node["NodeID"]: node["Labels"] for node in mobula.nodes()} if self.selectors else {}
         free = [Machine(resources, labels.get(node, {})) for node, resources in available_resources_per_node().items()]
         return max(self.least, min(self.most, self.capacity(), running + self._room(free, running)))
@@ -103,7 +103,7 @@ class Demand:
 
     def further(self, node_ids: Sequence[str]) -> list[Need]:
         """Returns what a group needs to reach its greatest size, given the node of each of its workers."""
-        if self.strategy == "STRICT_PACK":  # Another node cannot add workers to it.
+        if self.strategy == "STRICT_PACK":  # All workers must be on one node, so another node would not help.
             return []
         apart = other_nodes(node_ids) if self.strategy == "STRICT_SPREAD" else {}
         if self.selectors:
@@ -134,9 +134,9 @@ class Demand:
 
     @contextlib.contextmanager
     def reserve(self, size: int) -> Iterator[Reservation]:
-        """Holds resources for so many workers.
+        """Reserves resources for ``size`` workers.
 
-        If they are not free, it holds them for as many as there is room for within the bounds.
+        If those are not free, it reserves them for as many workers as fit, but for at least the minimum.
         """
         deadline = _deadline.Deadline(_deadline.START, quiet_s=5)
         self._await_nodes(deadline)
@@ -157,9 +157,9 @@ class Demand:
 
 
 def _is_placed(group: PlacementGroup) -> bool:
-    """Waits a while for a group.
+    """Waits up to `_LOOK_S` seconds for a placement group, and reports whether it was created.
 
-    ``ready`` would start a worker for that, and leave an error behind if the group is given up.
+    ``ready`` is avoided because it would start a worker, and would leave an error if the group is removed.
     """
     deadline = time.monotonic() + _LOOK_S
     while placement_group_table(group)["state"] != "CREATED":

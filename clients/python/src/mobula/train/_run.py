@@ -1,4 +1,4 @@
-"""The driver's side of a training: one group of workers after another, until one runs the function to its end."""
+"""The driver's side of a training run. It starts groups of workers until one of them finishes the function."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ class Record(Protocol):
     """Where reports go: the directory of a run, or a trial of Tune."""
 
     def resume(self) -> Checkpoint | None:
-        """Returns the checkpoint from which a new group goes on."""
+        """Returns the checkpoint from which a new group resumes."""
         ...
 
     def add(self, metrics: Metrics, gather: Gather | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
-        """Takes a report, and has the files of all ranks gathered.
+        """Records a report, and calls ``gather`` to collect the checkpoint files of all ranks.
 
-        Returns the metrics as recorded, and the checkpoint as stored.
+        Returns the recorded metrics and the stored checkpoint.
         """
         ...
 
@@ -57,7 +57,7 @@ def _call(function: Callable[..., object], config: Metrics | None, backend: Back
 
 
 class Run:
-    """One call of ``fit``. In a trial of Tune, held has the resources that the trial holds for the workers."""
+    """One call of ``fit``. In a Tune trial, ``held`` has the resources that the trial has reserved for the workers."""
 
     def __init__(
         self,
@@ -82,7 +82,7 @@ class Run:
             )
         )
         self._size = demand.size_beside(0)
-        self._looked = 0.0  # when the group last looked for room
+        self._looked = 0.0  # When the group last checked for free resources.
         self._nodes = NodeDemand("train")
         self._returned: object = None
         self._name = training_name(trainer)
@@ -121,7 +121,8 @@ class Run:
     def _attempt(self) -> bool:
         """Runs one group.
 
-        Reports whether the training is over, which it is not if the group makes way for a larger one.
+        Reports whether the training has finished. The result is false if the group stopped so that a larger one can
+        start.
         """
         self._status.publisher.changed()
         trainer = self._trainer
@@ -196,9 +197,9 @@ class Run:
         return bool(stop and (stop(self._context.experiment_name, row) or getattr(stop, "stop_all", bool)()))
 
     def _grow(self) -> bool:
-        """Chooses a larger size if there is room.
+        """Chooses a larger size if there is room, and reports whether it did.
 
-        It is asked just after a checkpoint, when a new start loses nothing.
+        It is called just after a checkpoint, when a restart loses no work.
         """
         if (
             self._size >= self._demand.most
@@ -212,9 +213,9 @@ class Run:
 
 
 def _gather_files(group: WorkerGroup, sources: dict[int, Location], target: Location) -> None:
-    """Has each rank copy its checkpoint into the target.
+    """Makes each rank copy its checkpoint into the target.
 
-    Of files with the same name, only that of the lowest rank is copied.
+    If several ranks have a file with the same name, only the lowest rank's file is copied.
     """
     ranks = list(sources)
     listed = gather(

@@ -1,8 +1,9 @@
-"""The worker's side of a training.
+"""The worker's side of a training run.
 
-The training function runs on a thread of its own. Whenever it must meet the other ranks it stops with an Event, which
-the driver's pending call of ``advance`` returns. The driver handles the events of all ranks together, and its next call
-brings the answer. So the driver and the workers move in lockstep, and nothing is ever queued.
+The training function runs on its own thread. Whenever it must synchronize with the other ranks, it pauses and produces
+an Event. The driver's pending call of ``advance`` returns that event. The driver handles the events of all ranks
+together, and passes the answer in its next call. The driver and the workers therefore move in lockstep, and nothing is
+ever queued.
 """
 
 from __future__ import annotations
@@ -31,14 +32,14 @@ T = TypeVar("T")
 
 
 class Event(NamedTuple):
-    """Where the training function has stopped, and with what."""
+    """The call at which the training function has paused or finished, and the value that it passed."""
 
     kind: Literal["report", "barrier", "broadcast_from_rank_zero", "all_gather", "the end"]
     value: Any = None
 
 
 class Report(NamedTuple):
-    """What one rank reports. directory is its checkpoint, which may be on its own machine."""
+    """The report of one rank. ``directory`` is its checkpoint, which may exist only on that rank's machine."""
 
     metrics: Metrics
     directory: Location | None
@@ -95,7 +96,8 @@ class Session:
         self.checkpoint: Checkpoint | None = None
         self.shards: Mapping[str, DataIterator] = {}
         self._thread: threading.Thread | None = None
-        self._turn = threading.Lock()  # held from an event to its answer, so each queue has at most one item
+        # The lock is held from an event until its answer, so each queue has at most one item.
+        self._turn = threading.Lock()
         self._events: queue.SimpleQueue[Event | BaseException] = queue.SimpleQueue()
         self._answers: queue.SimpleQueue[object] = queue.SimpleQueue()
 
@@ -106,7 +108,7 @@ class Session:
         return self._next()
 
     def advance(self, answer: object) -> Event:
-        """Lets the function go on to its next event."""
+        """Lets the function continue to its next event."""
         self._answers.put(answer)
         return self._next()
 
@@ -120,15 +122,16 @@ class Session:
         try:
             value = function()
             self._events.put(Event("the end", WritableCopy(value) if self.context.world_rank == 0 else None))
-        except Exception as error:  # the user's
+        except Exception as error:  # The user's function raised it.
             self._events.put(error)
-        except BaseException as error:  # such as SystemExit, which the main thread would take for its own
+        # An exception such as SystemExit is wrapped, or the main thread would treat it as its own.
+        except BaseException as error:
             self._events.put(
                 RuntimeError(f"the training function ended with {error!r}").with_traceback(error.__traceback__)
             )
 
     def meet(self, event: Event) -> Any:
-        """Waits until all ranks have come with such an event, and returns the driver's answer."""
+        """Waits until all ranks have produced an event of this kind, and returns the driver's answer."""
         if self._thread is None:
             raise RuntimeError(f"{event.kind} can only be called while the function of a trainer runs")
         with self._turn:
@@ -218,11 +221,11 @@ def report(
             source.contains(storage) or (source.parent == storage and _is_checkpoint_of_run(checkpoint))
         )
         if not (source.remote or is_stored):
-            source.delete()  # ranks may share it
+            source.delete()  # Several ranks may share the directory.
 
 
 def _is_checkpoint_of_run(checkpoint: Checkpoint) -> bool:
-    """Reports whether a directory within that of the run is one of its stored checkpoints."""
+    """Reports whether a directory inside the run's directory is one of the run's stored checkpoints."""
     kept = [air.get_checkpoint(), *(entry.checkpoint for entry in get_all_reported_checkpoints())]
     return checkpoint in kept or re.fullmatch(r"checkpoint_\d{6}", checkpoint.location.name) is not None
 

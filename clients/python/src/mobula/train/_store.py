@@ -1,7 +1,7 @@
-"""The directory of a training: its reports, its checkpoints, and the snapshot from which a later run goes on.
+"""The directory of a training run, with its reports, its checkpoints, and the snapshot from which it resumes.
 
-A checkpoint is entered in the snapshot once it is complete, and older ones are deleted only after that. Whenever a
-process is killed, the snapshot therefore names a checkpoint that is whole.
+A checkpoint is added to the snapshot once it is complete, and older checkpoints are deleted only after that. The
+snapshot therefore names a complete checkpoint, no matter when a process is killed.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ def stored(directory: Location) -> list[tuple[Checkpoint, Metrics]]:
     try:
         snapshot = json.loads(file.read())
         metrics = {entry["checkpoint_dir_name"]: entry["metrics"] for entry in snapshot["checkpoint_results"]}
-        if latest := snapshot["latest_checkpoint_result"]:  # Ray lists by score
+        # Ray orders the list by score, so the latest is moved to the end.
+        if latest := snapshot["latest_checkpoint_result"]:
             metrics[latest["checkpoint_dir_name"]] = metrics.pop(latest["checkpoint_dir_name"], latest["metrics"])
     except (ValueError, KeyError, TypeError) as error:
         raise TrainingFailedError(
@@ -113,10 +114,10 @@ class Store:
                 f"another training is running in {self.location}: give this one another name"
             ) from None
         except OSError:
-            pass  # a network file system without locks
+            pass  # Some network file systems have no locks.
 
     def _recover(self) -> None:
-        """Clears away what a killed run has left."""
+        """Cleans up after a run that was killed."""
         recover(self.location)
         (self.location / ERROR_PICKLE).delete()
         size = self._rows.tell()
@@ -126,10 +127,11 @@ class Store:
     def close(self) -> None:
         """Lets another run open the directory."""
         with self._rows, contextlib.suppress(OSError):
-            fcntl.flock(self._rows, fcntl.LOCK_UN)  # a forked child may have the file open too
+            # The unlock is explicit, because a forked child may have the file open too.
+            fcntl.flock(self._rows, fcntl.LOCK_UN)
 
     def resume(self) -> Checkpoint | None:
-        """Returns the latest checkpoint, and counts iterations on from there."""
+        """Returns the latest checkpoint, and continues the count of iterations from that checkpoint."""
         latest = self._keeper.latest
         self._iteration = 0
         for row in read_lines(locate(self._rows.name)):
@@ -138,7 +140,7 @@ class Store:
         return latest
 
     def add(self, metrics: Metrics, gather: Gather | None, name: str | None) -> tuple[Metrics, Checkpoint | None]:
-        """Records a report, with a checkpoint if there is something to gather.
+        """Records a report, with a checkpoint if ``gather`` is given.
 
         Returns the row that was written, and the checkpoint.
         """
@@ -177,7 +179,8 @@ class Store:
 
     def fail(self, error: BaseException) -> None:
         """Records why the run has ended, for ``Result.from_path``."""
-        with contextlib.suppress(OSError):  # the storage may be the cause of the error, which matters more
+        # The storage may have caused the run's error, and that error matters more than a failure here.
+        with contextlib.suppress(OSError):
             write_whole(os.path.join(self._workspace.directory, ERROR_PICKLE), pickled_error(error))
 
     def result(self, return_value: object) -> Result:

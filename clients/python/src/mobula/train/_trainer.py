@@ -58,7 +58,8 @@ class DataParallelTrainer:
         64
     """
 
-    _tunable_loop_keys: tuple[str, ...] = ()  # keys of train_loop_config that a param_space may have at its top
+    # The keys of train_loop_config that a param_space may have at its top level.
+    _tunable_loop_keys: tuple[str, ...] = ()
 
     @ray_keywords(refused={"validation_config": None})
     def __init__(
@@ -150,7 +151,7 @@ class DataParallelTrainer:
 
     def _demand(self) -> Demand:
         demand = Demand.of(self.scaling_config)
-        session()  # starts a node if the program has not
+        session()  # This starts a node if the program has not started one.
         demand.check()
         return demand
 
@@ -165,7 +166,7 @@ class DataParallelTrainer:
 
 
 def _check(config: RunConfig) -> None:
-    """Refuses the settings that only Tune acts on."""
+    """Raises ValueError for settings that apply only to Tune."""
     given = {
         "a callback that is not a UserCallback": not all(
             isinstance(callback, UserCallback) for callback in config.callbacks or ()

@@ -1,6 +1,6 @@
-"""A training as a trial of Tune.
+"""Runs a training as a Tune trial.
 
-Tune then holds the resources, stores the checkpoints, and decides when to stop or to try again.
+Tune then holds the resources, stores the checkpoints, and decides when to stop or retry.
 """
 
 from __future__ import annotations

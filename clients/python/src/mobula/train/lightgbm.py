@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 
 __all__ = ["LightGBMCheckpoint", "LightGBMConfig", "LightGBMTrainer", "RayTrainReportCallback", "get_network_params"]
 
-_reserved: socket.socket | None = None  # holds this worker's port until LightGBM is about to listen on it
-_network_params: Metrics = {}  # of this process, if it is a worker
+_reserved: socket.socket | None = None  # This socket holds the worker's port until LightGBM is about to listen on it.
+_network_params: Metrics = {}  # They are set only in a worker's process.
 
 
 def get_network_params() -> Metrics:
@@ -59,7 +59,7 @@ class _LightGBMBackend(Backend):
 def _reserve_port() -> tuple[str, int]:
     global _reserved
     _reserved = socket.socket()
-    _reserved.bind((os.environ["NODE_ADDR"], 0))  # it must not listen, or a faster worker would connect to it
+    _reserved.bind((os.environ["NODE_ADDR"], 0))  # The socket must not listen, or a faster worker would connect to it.
     return os.environ["NODE_ADDR"], _reserved.getsockname()[1]
 
 

@@ -20,7 +20,8 @@ from mobula.train.torch import get_device
 if TYPE_CHECKING:
     import torch
 
-# Lightning is published under two names, whose classes do not mix: the one that the program has imported counts.
+# Lightning is published under two names, whose classes are incompatible. The package that the program has imported is
+# used.
 if TYPE_CHECKING or "lightning" in sys.modules or ("pytorch_lightning" not in sys.modules and find_spec("lightning")):
     import lightning.pytorch as pl
     from lightning.pytorch.plugins.environments import LightningEnvironment
@@ -39,7 +40,7 @@ __all__ = [
 
 
 class _OnWorker:
-    """Has a strategy use the device and the rank of this worker."""
+    """Makes a strategy use the device and the rank of this worker."""
 
     @property
     def root_device(self) -> torch.device:

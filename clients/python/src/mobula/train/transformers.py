@@ -32,12 +32,13 @@ class RayTrainReportCallback(transformers.TrainerCallback):
         """Reports the checkpoint."""
         metrics = {name: value for logged in state.log_history for name, value in logged.items()}
         saved = os.path.abspath(os.path.join(args.output_dir or "", f"checkpoint-{state.global_step}"))
-        barrier()  # every rank has written its part
+        barrier()  # After this, every rank has written its part.
         if get_context().local_rank != 0 or not os.path.isdir(saved):
             report(metrics)
             return
         with tempfile.TemporaryDirectory() as directory:
-            os.symlink(saved, os.path.join(directory, self.CHECKPOINT_NAME))  # report copies what a link leads to
+            # report follows symbolic links when it copies.
+            os.symlink(saved, os.path.join(directory, self.CHECKPOINT_NAME))
             report(metrics, Checkpoint(directory))
 
 
@@ -50,7 +51,7 @@ class _Batches(IterableDataset):
 
 
 def _loader(dataset: Any) -> DataLoader[Any] | None:
-    """Returns a loader of what ``iter_torch_batches`` returned, which is batched and divided already.
+    """Returns a loader for the result of ``iter_torch_batches``, which is already batched and divided.
 
     It returns None for any other dataset.
     """

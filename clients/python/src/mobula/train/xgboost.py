@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
 __all__ = ["RayTrainReportCallback", "XGBoostCheckpoint", "XGBoostConfig", "XGBoostTrainer"]
 
-_tracker: Any = None  # in the process of rank 0, which introduces the ranks to each other
-_communicator_args: Metrics = {}  # of this process, if it is a worker
+_tracker: Any = None  # The tracker runs in the process of rank 0, and connects the ranks to each other.
+_communicator_args: Metrics = {}  # They are set only in a worker's process.
 
 
 @dataclass
@@ -66,7 +66,7 @@ def _start_tracker() -> Metrics:
 
 
 def _join(tracker_args: Metrics) -> None:
-    # the tracker ranks workers by this text
+    # The tracker assigns ranks by sorting this text.
     _communicator_args.update(tracker_args, dmlc_task_id=f"{get_context().world_rank:08d}")
 
 

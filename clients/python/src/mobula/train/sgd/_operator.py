@@ -1,4 +1,4 @@
-"""What one worker does in an epoch."""
+"""The training operator, which defines what one worker does in an epoch."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ class Settings:
 
 
 def mean(rows: list[Metrics]) -> Metrics:
-    """Returns the mean of each number, weighted by ``num_samples``, and the sum of those.
+    """Returns the mean of each number, weighted by ``num_samples``, and the sum of ``num_samples``.
 
-    Of other values the first counts.
+    For a value that is not a number, the first occurrence is returned.
     """
     means: Metrics = {}
     for name in dict.fromkeys(name for row in rows for name in row):
@@ -73,7 +73,7 @@ class TrainingOperator:
         self.scheduler: Any = None
         self._settings = settings
         self._epochs = 0
-        # what has a state: the models without their wrappers, optimizers, schedulers
+        # The objects whose state is saved: the unwrapped models, the optimizers and the schedulers.
         self._parts: dict[str, list[Any]] = {}
         self._loaders: dict[str, Any] = {}
         self.setup(config)

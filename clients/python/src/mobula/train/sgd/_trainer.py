@@ -29,7 +29,7 @@ from mobula.util.writable_copy import WritableCopy
 
 T = TypeVar("T")
 
-_operator: TrainingOperator  # of this process, if it is a worker
+_operator: TrainingOperator  # It is set only in a worker's process.
 
 
 def _set_up(make: Callable[[], TrainingOperator]) -> None:
@@ -78,7 +78,7 @@ class TorchTrainer:
         if scheduler_step_freq not in (None, "batch", "epoch", "manual"):
             raise ValueError(f'scheduler_step_freq is "batch", "epoch" or "manual", not {scheduler_step_freq!r}')
         operator = training_operator_cls.from_creators(**creators) if creators else training_operator_cls
-        session()  # starts a node if the program has not
+        session()  # This starts a node if the program has not started one.
         gpus = "GPU" in mobula.cluster_resources() if use_gpu == "auto" else use_gpu
         self._demand = Demand.of(ScalingConfig(num_workers, gpus, {"CPU": num_cpus_per_worker}))
         self._demand.check()
@@ -91,15 +91,15 @@ class TorchTrainer:
                 Settings(wrap_ddp, add_dist_sampler, use_tqdm, scheduler_step_freq),
             )
         )
-        self._reservation = _reservation  # of a trial of Tune
+        self._reservation = _reservation  # It is set if a Tune trial holds the resources.
         self._hook = initialization_hook
         self._torch = TorchConfig(None if backend == "auto" else backend, timeout_s=timeout_s)
-        self._state: Metrics | None = None  # from which a new group goes on
+        self._state: Metrics | None = None  # The state from which a new group resumes.
         self._group: WorkerGroup | None = None
         self._ended = False
         self._held = contextlib.ExitStack()
-        # A finaliser may run while this thread is within a call of the session, so another thread gives the resources
-        # back.
+        # A finalizer may run while this thread is inside a call of the session, so another thread releases the
+        # resources.
         call_soon(lambda: None)
         weakref.finalize(self, call_soon, self._held.close).atexit = False
         self._on_workers(len)
@@ -115,7 +115,7 @@ class TorchTrainer:
         return group
 
     def _on_workers(self, action: Callable[[WorkerGroup], T]) -> T:
-        """Acts on the group.
+        """Calls ``action`` with the group, which is started if necessary.
 
         After any failure some ranks may be stuck in a collective, so the next action gets a new group.
         """
@@ -137,11 +137,10 @@ class TorchTrainer:
         max_retries: int = 3,
         info: Metrics | None = None,
     ) -> Any:
-        """Trains for an epoch, or num_steps batches.
+        """Trains for an epoch, or for ``num_steps`` batches.
 
-        Returns the mean metrics, or without reduce_results a list of each worker's.
-
-        If a worker dies, a new group repeats the epoch, up to max_retries times. Raises WorkerGroupError.
+        Returns the mean metrics. If ``reduce_results`` is false, it returns a list with each worker's metrics. If a
+        worker dies, a new group repeats the epoch, up to ``max_retries`` times. Raises WorkerGroupError.
         """
         while True:
             try:
@@ -221,9 +220,9 @@ class TorchTrainer:
 
     @classmethod
     def as_trainable(cls, **options: Any) -> type:
-        """Returns a class for Tune, whose step is an epoch and a validation.
+        """Returns a class for Tune. Each of its steps trains for an epoch and then validates.
 
-        The config of a trial is added to the given one.
+        The config of a trial is merged into the given config.
         """
         from mobula.train.sgd import _trial
 

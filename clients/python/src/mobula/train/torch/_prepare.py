@@ -1,4 +1,4 @@
-"""What makes a loop that was written for one process that of one rank among several."""
+"""Functions that adapt a single-process training loop to run as one of several ranks."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def _divided(loader: DataLoader[T]) -> DataLoader[T]:
     size = get_context().world_size
     rank = get_context().world_rank
     sampler: Any = loader.sampler
-    if batches is not None and loader.batch_size is None:  # the user's own batch_sampler
+    if batches is not None and loader.batch_size is None:  # The user gave a batch_sampler.
         sampler = batches = Share(batches, loader, size, rank)
     else:
         shuffles = (
@@ -174,6 +174,7 @@ def enable_reproducibility(seed: int = 0) -> None:
 
         numpy.random.seed(seed)
     torch.manual_seed(seed)
-    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")  # without which cuBLAS has no deterministic ones
+    # cuBLAS has no deterministic algorithms without this setting.
+    os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
     torch.use_deterministic_algorithms(True)
     torch.backends.cudnn.benchmark = False

@@ -16,12 +16,10 @@ _published: collections.Counter[str] = collections.Counter()
 
 
 def publish(topic: str, value: Any) -> Callable[[], list[Any]]:
-    """Offers a JSON value to the other ranks.
+    """Sends a JSON value to the other ranks.
 
-    Returns a function that waits for the value that each rank offers on the topic.
-
-    With a process group, publishing does not wait. Programs therefore may let the ranks prepare their data one after
-    another.
+    Returns a function that waits for the value that each rank publishes on the topic. With a process group, publishing
+    does not wait, so a program may let the ranks prepare their data one after another.
     """
     from torch import distributed
 
@@ -54,10 +52,10 @@ def unique_topic(name: str) -> str:
 
 
 def agrees(topic: str, text: str) -> bool:
-    """Reports whether the other ranks have the same text on a topic. If they do not, it is false on at least one rank.
+    """Reports whether the other ranks have the same text on a topic.
 
-    With a process group it does not wait, and compares with the rank that came first. Without one, every rank must call
-    it.
+    If the texts differ, the result is false on at least one rank. With a process group, it does not wait, and compares
+    with the first rank that called it. Without a process group, every rank must call it.
     """
     from torch import distributed
 

@@ -41,7 +41,7 @@ It is read in chunks of at least this many items, and the ranks compare the firs
 
 @contextlib.contextmanager
 def _seeded(seed: int) -> Iterator[None]:
-    """Gives every rank the same random numbers for a while."""
+    """Seeds the global random generators within a ``with`` block, so that every rank gets the same numbers."""
     import torch
 
     with torch.random.fork_rng(devices=[]), contextlib.ExitStack() as restore:
@@ -62,8 +62,8 @@ class _Chunk(NamedTuple):
 def _chunks(sampler: Iterable[Any], epoch: int, size: int) -> Iterator[_Chunk]:
     """Yields one pass of a sampler, drawn with global random generators that are the same on all ranks.
 
-    A sampler that ends at about its length is one chunk. Full chunks divide evenly among the ranks, which then ask for
-    the next at the same step.
+    A sampler that ends at about its stated length gives one chunk. Full chunks divide evenly among the ranks, so all
+    ranks ask for the next chunk at the same step.
     """
     with _seeded(epoch):
         items = iter(sampler)
@@ -132,13 +132,14 @@ class Share:
         self._drop_last = loader.drop_last
         self._dataset_size = len(loader.dataset) if isinstance(loader.dataset, Sized) else None
         self._epoch = 0
-        self._passes_begun: collections.Counter[int] = collections.Counter()  # by epoch
+        self._passes_begun: collections.Counter[int] = collections.Counter()  # The count for each epoch.
         self._name = type(sampler).__name__
         self._batched = sampler is loader.batch_sampler
         self._topic = _ranks.unique_topic(self._name)
         # The trial pass must not use up an iterator, or advance a sampler that counts its epochs.
         self._sampler: Any = sampler
-        self._first_pass: Iterator[Any] | None = None  # of an iterator, which the trial pass has begun
+        # If the sampler is an iterator, this replays the items that the trial pass has consumed.
+        self._first_pass: Iterator[Any] | None = None
         if isinstance(sampler, Iterator) and not isinstance(sampler, Sized):
             with _seeded(0):
                 self._first_pass, trial = itertools.tee(sampler)
@@ -185,8 +186,8 @@ class Share:
         return self._padded(count) if self._agreement is _Agreement.DIFFERENT_ROWS else -(-count // self._size)
 
     def _padded(self, count: int) -> int:
-        """Returns how many items a rank needs to have as many batches as the rank with the most."""
-        # the sampler sees to that itself, and its length may change between epochs
+        """Returns how many items a rank needs in order to have as many batches as the rank with the most items."""
+        # The sampler already gives all ranks the same count, and that count may change between epochs.
         if len({one.item_count for one in self._passes}) == 1:
             return count
         batches, rest = divmod(max(one.item_count for one in self._passes), self._batch_size)
@@ -215,7 +216,7 @@ class Share:
         yield from itertools.islice(itertools.cycle(first or ()), (start - count) % step, missing, step)
 
     def _compared(self, chunks: Iterator[_Chunk], epoch: int) -> Iterator[_Chunk]:
-        """Yields the chunks of a pass. Raises RuntimeError if another rank has drawn other ones for the same pass."""
+        """Yields the chunks of a pass. Raises RuntimeError if another rank has drawn different chunks for that pass."""
         self._passes_begun[epoch] += 1
         # If the program sets the epoch on the sampler itself, a rank that has made an extra pass is at the same epoch
         # as the others.

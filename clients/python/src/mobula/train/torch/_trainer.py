@@ -59,7 +59,7 @@ class TorchConfig(BackendConfig):
 
 class _TorchBackend(Backend):
     share_cuda_visible_devices = True
-    _first_imports = ("torch",)  # `on_start` imports torch before any of the user's code runs
+    _first_imports = ("torch",)  # `on_start` imports torch before any user code runs.
 
     def on_start(self, worker_group: WorkerGroup, backend_config: TorchConfig) -> None:
         worker_group.execute(_connect, backend_config, *worker_group.execute_single(0, _listen))
@@ -69,9 +69,9 @@ class _TorchBackend(Backend):
 
 
 def _listen() -> tuple[int, int]:
-    """Returns the port and the descriptor of the socket where ranks meet.
+    """Returns the port and the descriptor of a listening socket for the ranks' rendezvous.
 
-    Torch's own would be on all interfaces, and race for its port.
+    If torch created the socket, it would listen on all interfaces, and another process could take its port first.
     """
     listener = listen(os.environ["MASTER_ADDR"])
     return listener.getsockname()[1], listener.detach()
@@ -85,9 +85,10 @@ def _connect(config: TorchConfig, port: int, descriptor: int) -> None:
     device = _select_device()
     os.environ.update(MASTER_PORT=str(port), ACCELERATE_TORCH_DEVICE=str(device))
     if device.type == "cpu":
-        os.environ.setdefault("ACCELERATE_USE_CPU", "true")  # or Accelerate trains a model of its own on each rank
+        # Otherwise Accelerate trains a separate model on each rank.
+        os.environ.setdefault("ACCELERATE_USE_CPU", "true")
     if interface := interface_of(os.environ["NODE_ADDR"]):
-        # gloo would go by the host's name, which often means loopback
+        # By default gloo uses the host name, which often resolves to a loopback address.
         os.environ.setdefault("GLOO_SOCKET_IFNAME", interface)
     timeout = datetime.timedelta(seconds=config.timeout_s)
     listening = listening_on(descriptor) if rank == 0 else {}
