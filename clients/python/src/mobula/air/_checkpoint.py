@@ -40,7 +40,7 @@ class Checkpoint:
         3
     """
 
-    _filesystem: Any = None  # None on this machine
+    _filesystem: Any = None  # It is None for a local checkpoint.
 
     def __init__(self, path: StrPath, filesystem: object = None) -> None:
         location = locate(path, filesystem)
@@ -165,5 +165,5 @@ class Checkpoint:
 
 
 def checkpoint_at(location: Location) -> Checkpoint:
-    """Returns the checkpoint that is a directory of the storage."""
+    """Returns the checkpoint at a location in the storage."""
     return Checkpoint(location.path, location.filesystem)

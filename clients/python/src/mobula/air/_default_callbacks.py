@@ -13,7 +13,8 @@ T = TypeVar("T")
 def from_variable(variable: str, base: type[T]) -> list[T]:
     """Returns an instance of each ``module.Class`` in a variable's list.
 
-    A class that cannot be used gives a warning and no error, because earlier versions ran the program without it.
+    A class that cannot be used gives a warning instead of an error. This keeps such programs compatible with versions
+    that ignore the variable.
     """
     callbacks: list[T] = []
     for path in filter(None, map(str.strip, os.environ.get(variable, "").split(","))):

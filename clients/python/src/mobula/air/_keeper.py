@@ -11,15 +11,15 @@ from mobula.air._metrics import Metrics, flatten, lookup, number, sign
 
 
 class Keeper:
-    """The checkpoints of one run, with the metrics that came with them.
+    """The checkpoints of one run, with the metrics that were reported with them.
 
-    The latest always stays, because a restart needs it.
+    The latest checkpoint is always kept, because a restart needs it.
     """
 
     def __init__(self, config: CheckpointConfig, kept: Iterable[tuple[Checkpoint, Metrics]] = ()) -> None:
         self.config = config
         self.kept = list(kept)
-        """From the oldest to the latest."""
+        """The kept checkpoints, from the oldest to the latest."""
 
     @property
     def latest(self) -> Checkpoint | None:
@@ -28,14 +28,15 @@ class Keeper:
 
     @property
     def best(self) -> list[tuple[Checkpoint, Metrics]]:
-        """What is kept, from the worst to the best."""
+        """The kept checkpoints, from the worst to the best."""
         return sorted(self.kept, key=self._score)
 
     @property
     def score_problem(self) -> str | None:
-        """Why the checkpoints cannot be ranked, if none has a number under checkpoint_score_attribute.
+        """A message that says why the checkpoints cannot be ranked, or None.
 
-        The name may then be misspelt.
+        They cannot be ranked if none has a number for checkpoint_score_attribute, which may mean that the name is
+        misspelt.
         """
         name = self.config.checkpoint_score_attribute
         if (
@@ -51,9 +52,9 @@ class Keeper:
         )
 
     def add(self, checkpoint: Checkpoint, metrics: Metrics) -> list[Checkpoint]:
-        """Notes a checkpoint, and returns those that num_to_keep has no room for.
+        """Adds a checkpoint, and returns the checkpoints that exceed num_to_keep.
 
-        The caller deletes them once the new one is recorded.
+        The caller deletes them once the new checkpoint is recorded.
         """
         self.kept = [*(entry for entry in self.kept if entry[0].path != checkpoint.path), (checkpoint, metrics)]
         if self.config.num_to_keep is None or self.score_problem:

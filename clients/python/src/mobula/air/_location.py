@@ -85,7 +85,7 @@ class Location(abc.ABC):
         return self.filesystem is not None
 
     def arrow_filesystem(self) -> Any:
-        """Returns the file system as pyarrow has it; None if pyarrow is not installed."""
+        """Returns the file system as a pyarrow object, or None if pyarrow is not installed."""
         if self.remote:
             return self.filesystem
         try:
@@ -119,7 +119,7 @@ class Location(abc.ABC):
 
     @abc.abstractmethod
     def write(self, data: bytes) -> None:
-        """Replaces a file so that a reader finds the old content or the new."""
+        """Replaces a file atomically, so that a reader finds either the old content or the new."""
 
     @abc.abstractmethod
     def make(self) -> None:
@@ -146,7 +146,7 @@ class Location(abc.ABC):
         """Creates a file with the content of the stream that a function opens."""
 
     def _all_entries(self) -> dict[str, int | None]:
-        """Is ``entries``, but raises OSError if that would leave out any content."""
+        """Like ``entries``, but raises OSError if the result would leave out any content."""
         return self.entries()
 
     def walk(self, skip: Collection[str] = (), prefix: str = "") -> dict[str, int | None]:
@@ -188,7 +188,8 @@ class Location(abc.ABC):
                 (target / directory / _EMPTY_MARK)._fill(io.BytesIO)
 
         def copy(name: str) -> None:
-            if tree[name] == 0:  # A write was perhaps interrupted, and then only ``read`` finds the content.
+            # An empty file may be the result of an interrupted write. In that case only ``read`` finds the content.
+            if tree[name] == 0:
                 (target / name)._fill(lambda: io.BytesIO((self / name).read()))
             else:
                 (self / name)._copy_file(target / name)
@@ -214,9 +215,9 @@ class Location(abc.ABC):
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[str]:
-        """Creates this directory, and gives a local one to write its contents into.
+        """Creates this directory, and gives a local directory to write its contents into.
 
-        For a remote directory they are uploaded afterwards.
+        If this directory is remote, the contents are uploaded afterwards.
         """
         if not self.remote:
             self.make()
@@ -240,7 +241,7 @@ class LocalLocation(Location):
         found: dict[str, int | None] = {}
         with os.scandir(self.path) as listed:
             for entry in listed:
-                with contextlib.suppress(FileNotFoundError):  # it was deleted after the listing
+                with contextlib.suppress(FileNotFoundError):  # The entry may be deleted after the listing.
                     if entry.is_dir() or entry.is_file():
                         found[entry.name] = None if entry.is_dir() else entry.stat().st_size
         return found
@@ -285,7 +286,7 @@ class LocalLocation(Location):
 
 
 def _by_name(listed: Sequence[Any]) -> dict[str, int | None]:
-    """Returns the entries of a listing. In a bucket, a folder goes before a file of the same name."""
+    """Returns the entries of a listing. In a bucket, a folder takes precedence over a file of the same name."""
     named = [info for info in listed if not info.path.endswith("/")]
     folders = {info.base_name for info in named if not info.is_file}
     return {

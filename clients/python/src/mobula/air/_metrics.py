@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, TypeAlias
 
 Metrics: TypeAlias = dict[str, Any]
-"""What a function reports, or is configured with: the values are the user's own."""
+"""The metrics that a function reports, or its configuration. The values can be any of the user's objects."""
 
 
 def lookup(metrics: Mapping[str, Any], name: str, default: object = None) -> Any:
@@ -24,7 +24,7 @@ def lookup(metrics: Mapping[str, Any], name: str, default: object = None) -> Any
 
 
 def number(metrics: Mapping[str, Any], name: str) -> float | None:
-    """Returns a metric that can be ranked; None if it is missing, NaN, infinite or no number."""
+    """Returns a metric that can be ranked, or None if it is missing, NaN, infinite or not a number."""
     value = lookup(metrics, name)
     if value is None or isinstance(value, str):
         return None
@@ -47,7 +47,10 @@ def flatten(nested: Mapping[str, Any], delimiter: str = "/") -> Metrics:
 
 
 def sign(mode: str | None) -> int:
-    """Returns the factor after which more is better. Raises ValueError unless mode is "min" or "max"."""
+    """Returns the factor, 1 or -1, that makes greater values better.
+
+    Raises ValueError unless ``mode`` is "min" or "max".
+    """
     if mode not in ("min", "max"):
         raise ValueError(f'mode must be "min" or "max", not {mode!r}')
     return 1 if mode == "max" else -1

@@ -1,10 +1,11 @@
-"""Writes a checkpoint whose name may be in use.
+"""Writes a checkpoint whose name may already be in use.
 
-A process that is killed meanwhile leaves the old checkpoint or the new.
+If the process is killed meanwhile, either the old checkpoint or the new one remains.
 
-A local checkpoint is gathered in a hidden directory and gets its name by a rename. Remote storage cannot rename a
-directory. There a checkpoint is gathered under its own name if that is free. Otherwise it is gathered in a hidden
-directory, marked as complete, and copied over the old one. ``recover`` finishes a replacement that was interrupted.
+A local checkpoint is gathered in a hidden directory, which is then renamed. Remote storage cannot rename a directory. A
+remote checkpoint is therefore gathered under its final name if that name is free. Otherwise it is gathered in a hidden
+directory, marked as complete, and copied over the old checkpoint. ``recover`` finishes a replacement that was
+interrupted.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ Gather: TypeAlias = Callable[[Location], None]
 
 @contextlib.contextmanager
 def gathering(directory: Location) -> Iterator[Location]:
-    """Gives a hidden place in a directory, and deletes it afterwards."""
+    """Gives a hidden subdirectory of a directory, and deletes it afterwards."""
     place = directory / f"{_GATHERING}{os.urandom(6).hex()}"
     place.make()
     try:
@@ -36,7 +37,10 @@ def gathering(directory: Location) -> Iterator[Location]:
 
 
 def replace(target: Location, gather: Gather) -> None:
-    """Stores a checkpoint as target. No file of an earlier checkpoint with that name is changed or kept."""
+    """Stores a checkpoint at ``target``.
+
+    An earlier checkpoint with that name is replaced as a whole. None of its files is modified in place or kept.
+    """
     (_replace_remotely if target.remote else _replace_locally)(target, gather)
 
 

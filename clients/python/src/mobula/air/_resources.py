@@ -1,4 +1,4 @@
-"""What one trial or one training needs."""
+"""The resources that one trial or one training run needs."""
 
 from __future__ import annotations
 

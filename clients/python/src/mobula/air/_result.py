@@ -1,4 +1,4 @@
-"""What a trial or a training leaves."""
+"""The result of a trial or a training run, and the files that store it."""
 
 from __future__ import annotations
 
@@ -20,20 +20,20 @@ if TYPE_CHECKING:
     import pandas
 
 RESULT_FILE = "result.json"
-"""In the directory of a run: what was reported, one JSON object a line."""
+"""The file in a run's directory that has the reports, with one JSON object on each line."""
 ERROR_PICKLE = "error.pkl"
-"""In the directory of a run that has failed: its exception."""
+"""The file in a failed run's directory that has its exception."""
 PARAMS_FILE = "params.json"
-"""In the directory of a trial: its configuration."""
+"""The file in a trial's directory that has its configuration."""
 JOURNAL_FILE = "journal.jsonl"
-"""Beside the directories of trials: the events of their experiment."""
+"""The file that has the events of an experiment. It is next to the directories of the trials."""
 
 
 def pickled_error(error: BaseException) -> bytes:
     """Returns the content of ERROR_PICKLE. An exception that cannot be pickled is stored as its text."""
     try:
         return pickling.dumps(error)
-    except Exception:  # pickling runs the user's code
+    except Exception:  # Pickling runs the user's code, which may raise anything.
         return pickle.dumps(RuntimeError(repr(error)))
 
 
@@ -41,7 +41,7 @@ def read_error(directory: Location, fallback: BaseException) -> BaseException:
     """Returns the exception of a run that has failed, or fallback if it cannot be read."""
     try:
         error: BaseException = pickle.loads((directory / ERROR_PICKLE).read())
-    except Exception:  # unpickling runs the user's code
+    except Exception:  # Unpickling runs the user's code, which may raise anything.
         return fallback
     return error
 
@@ -49,7 +49,7 @@ def read_error(directory: Location, fallback: BaseException) -> BaseException:
 def _has_failed(directory: Location) -> bool:
     """Reports whether a run ended with an error.
 
-    Experiments of earlier versions kept ERROR_PICKLE after a retry, so the journal is asked too.
+    Experiments of earlier versions kept ERROR_PICKLE after a retry, so the journal is checked too.
     """
     if not (directory / ERROR_PICKLE).is_file():
         return False
@@ -64,9 +64,9 @@ def _has_failed(directory: Location) -> bool:
 
 
 def read_lines(location: Location) -> Iterator[Metrics]:
-    """Yields the objects of a file that has one in each line.
+    """Yields the JSON objects of a file that has one on each line.
 
-    A missing file has none, and a line that was cut off is passed over.
+    A missing file gives no objects, and a truncated line is skipped.
     """
     if not location.is_file():
         return

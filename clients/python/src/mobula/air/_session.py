@@ -1,6 +1,6 @@
-"""The session: how a function that is tuned or trained speaks to whoever runs it.
+"""The session, through which a function communicates with the Tune trial or the Train worker that runs it.
 
-A process has at most one, for all its threads.
+A process has at most one session, which all its threads share.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Context:
     local_world_size: int = 1
     local_rank: int = 0
     node_rank: int = 0
-    # the directory of the run; trial_dir is another if this one is remote
+    # The directory of the run. If it is remote, trial_dir is a different, local directory.
     _storage: Location | None = field(default=None, repr=False)
 
     def get_experiment_name(self) -> str | None:
@@ -85,17 +85,17 @@ class Context:
 
 
 class Session(Protocol):
-    """What a trial of Tune, or a worker of Train, does for the function that it runs.
+    """The services that a Tune trial or a Train worker provides to the function that it runs.
 
-    Any thread of that function may call it.
+    Any thread of that function may call the session.
     """
 
     context: Context
     checkpoint: Checkpoint | None
-    """The checkpoint to go on from."""
+    """The checkpoint to resume from."""
 
     def report(self, metrics: Metrics, checkpoint: Checkpoint | None, checkpoint_dir_name: str | None) -> None:
-        """Takes metrics, which are the session's own, and copies the checkpoint before it returns."""
+        """Takes ownership of the metrics, and copies the checkpoint before it returns."""
 
 
 _current: Session | None = None
@@ -108,7 +108,7 @@ def current() -> Session | None:
 
 @contextlib.contextmanager
 def using(session: Session) -> Iterator[None]:
-    """Makes a session that of this process for a while."""
+    """Makes a session the current session of this process within a ``with`` block."""
     global _current
     before, _current = _current, session
     try:

@@ -37,7 +37,7 @@ def writable_directory(path: str) -> str:
 
 
 def write_whole(path: str, data: bytes) -> None:
-    """Replaces a file so that a reader, or a program that is killed meanwhile, finds the old content or the new."""
+    """Replaces a file atomically. It has the old content or the new, even if the program is killed meanwhile."""
     partial = f"{path}.partial"
     with open(partial, "wb") as file:
         file.write(data)

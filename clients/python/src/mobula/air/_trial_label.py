@@ -8,7 +8,8 @@ from mobula.air import Context
 def trial_label(context: Context) -> str:
     """Returns the trial's name.
 
-    It always contains the trial's id, by which the dashboard finds the lines of all its processes.
+    The name always contains the trial's id, which the dashboard uses to find the log lines of all the trial's
+    processes.
     """
     name = str(context.trial_name)[:60]
     trial_id = str(context.trial_id)

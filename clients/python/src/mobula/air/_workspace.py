@@ -15,25 +15,24 @@ from mobula.air._config import SyncConfig
 from mobula.air._location import Location
 
 _SHARE = 0.2
-"""Uploads that can wait take at most this share of the driver's time."""
+"""Uploads that are not urgent take at most this fraction of the driver's time."""
 _SETTLED_NS = 50_000_000
 """A file that was written this recently may change again without getting a new modification time."""
 
 
 class Workspace:
-    """For local storage, the directory of the run itself.
+    """The directory in which the driver writes a run's files.
 
-    For remote storage, a temporary directory whose changed files are uploaded.
-
-    Logs are appended to, which object stores cannot do. Checkpoints do not pass through here: workers write them to the
-    storage directly.
+    For local storage, it is the run's own directory. For remote storage, it is a temporary directory whose changed
+    files are uploaded, because object stores cannot append to logs. Checkpoints do not pass through this directory.
+    Workers write them directly to the storage.
     """
 
     def __init__(self, location: Location, sync: SyncConfig | None) -> None:
         self.location = location
         self.directory = tempfile.mkdtemp(prefix="mobula_run_") if location.remote else location.path
         self._period_s = (sync or SyncConfig()).sync_period
-        # the size and modification time of each file when it was uploaded
+        # The size and modification time of each file when it was uploaded.
         self._uploaded: dict[str, tuple[int, int] | None] = {}
         self._uploaded_at = -math.inf
         self._idle_s = 0.0
@@ -61,14 +60,14 @@ class Workspace:
     def due(self, *, important: bool) -> bool:
         """Reports whether it is time to upload.
 
-        That is soon after an important change, and otherwise every sync_period seconds.
+        An upload is due soon after an important change, and otherwise every sync_period seconds.
         """
         return time.monotonic() - self._uploaded_at >= (
             self._idle_s if important else max(self._idle_s, self._period_s)
         )
 
     def upload(self, last: Sequence[str] = ()) -> None:
-        """Uploads the files that have changed. The files named in last follow all others, in that order."""
+        """Uploads the files that have changed. The files named in ``last`` are uploaded last, in that order."""
         if not self.location.remote:
             return
         began = time.monotonic()
@@ -86,13 +85,13 @@ class Workspace:
             self._idle_s = (self._uploaded_at - began) * (1 / _SHARE - 1)
 
     def try_upload(self, last: Sequence[str] = ()) -> bool:
-        """Uploads, and reports whether that worked.
+        """Uploads, and reports whether that succeeded.
 
-        A run outlasts an outage of its storage, of which the user is told once.
+        A run continues during an outage of its storage, and the user is told about the outage once.
         """
         try:
             self.upload(last)
-        except Exception as e:  # a file system that is written in Python raises the errors of its own client
+        except Exception as e:  # A file system that is written in Python raises the errors of its own client.
             if not self._failing:
                 print(
                     f"mobula: results cannot be uploaded to {self.location} ({e}); they are in {self.directory}",
@@ -113,7 +112,7 @@ class Workspace:
             if self._uploaded.get(name) == version:
                 return
             data = path.read_bytes()
-        except FileNotFoundError:  # a callback has deleted it, or it is a link that leads nowhere
+        except FileNotFoundError:  # A callback has deleted the file, or it is a broken link.
             return
         if name not in self._uploaded or self._failing:
             (self.location / name).parent.make()
@@ -124,7 +123,7 @@ class Workspace:
         """Uploads for the last time. Raises an OSError that says where the files are if that fails."""
         try:
             self.upload(last)
-        except Exception as e:  # see try_upload
+        except Exception as e:  # As in try_upload, the file system may raise any error.
             self._failing = True
             raise OSError(f"results cannot be uploaded to {self.location} ({e}); they are in {self.directory}") from e
         self._failing = False
