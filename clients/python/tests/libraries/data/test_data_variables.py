@@ -54,6 +54,7 @@ def test_frames_have_the_types_of_arrow_on_request(node, set_variable):
     set_variable("ENABLE_ARROW_BACKED_PANDAS_CONVERSION", "1")
     assert data.DataContext.get_current().enable_arrow_backed_pandas_conversion
     rows = data.from_arrow(table)
+    assert rows.iterator()._has_arrow_frames()
     for frame in (
         rows.to_pandas(),
         rows.take_batch(batch_format="pandas"),

@@ -222,7 +222,10 @@ TABLE = Table(
         "Dataset.take_batch": {"batch_size batch_format": _RETURN},
         "Dataset.to_numpy_refs": {"column": _RETURN},
         "Dataset.schema Dataset.columns": {"fetch_if_missing": _RETURN},
-        "DataIterator": {"_parts()": _RETURN},
+        "DataIterator": {
+            "_parts()": _RETURN,
+            "_has_arrow_frames()": Tested("test_frames_have_the_types_of_arrow_on_request"),
+        },
         "DataIterator.iter_batches": {"batch_format **options": _RETURN},
         "DataIterator.iter_torch_batches": {
             "dtypes device collate_fn pin_memory **options": Tested("test_options_of_torch_batches")
