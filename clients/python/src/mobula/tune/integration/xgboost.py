@@ -14,7 +14,20 @@ __all__ = ["TuneReportCallback", "TuneReportCheckpointCallback"]
 
 
 class TuneReportCheckpointCallback(BoosterReporter, xgboost.callback.TrainingCallback):  # type: ignore[misc]
-    """An XGBoost callback that reports metrics and checkpoints."""
+    """An XGBoost callback that reports metrics and checkpoints.
+
+    Pass it in the ``callbacks`` of ``xgboost.train``. It reports after each round, and names each metric after its
+    dataset, such as "valid-rmse". `get_model` reads the model from a checkpoint.
+
+    Args:
+        metrics: the metrics to report: a name, a list of names, or a dict whose keys are new names for its values. By
+            default, all are reported.
+        filename: the name of the model's file in a checkpoint. The default is "model.ubj".
+        frequency: the number of rounds between two checkpoints. With the default, 0, there are no periodic checkpoints.
+        checkpoint_at_end: whether the final model is saved. The default is True.
+        results_postprocessing_fn: a function that takes the metrics of a round, and returns those to report. By
+            default, they are not changed.
+    """
 
     CHECKPOINT_NAME = "model.ubj"
     _unsaved: Metrics | None = None
