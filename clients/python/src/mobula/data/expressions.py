@@ -382,11 +382,17 @@ class Expr:
     def str(self) -> _Text:
         """Functions of text, such as ``len``, ``lower``, ``strip``, ``contains``, ``replace`` and ``split``.
 
+        ``match_regex``, ``replace_regex`` and ``extract`` take a regular expression. ``extract`` needs named groups,
+        and gives a struct with a text for each group, or null if the value does not match.
+
         Examples:
             >>> from mobula import data
             >>> from mobula.data.expressions import col
             >>> data.from_items([" Tea "]).with_column("item", col("item").str.strip().str.lower()).take_all()
             [{'item': 'tea'}]
+            >>> number = col("item").str.extract("(?P<ms>[0-9]+) ms").struct["ms"].cast("int64")
+            >>> data.from_items(["took 12 ms", "failed"]).with_column("item", number).take_all()
+            [{'item': 12}, {'item': None}]
         """
         return _Text(self)
 
