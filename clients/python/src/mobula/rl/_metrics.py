@@ -39,10 +39,13 @@ class MetricsLogger:
     ) -> None:
         """Adds a value to a metric.
 
-        The metric is reduced over the last ``window`` values, or else over those of the iteration.
-
-        With ``clear_on_reduce`` the window holds no values of earlier iterations. A "lifetime_sum" always includes all
-        values.
+        Args:
+            key: the metric's name in the result, or a tuple of names for nested dicts.
+            value: the value to add.
+            reduce: how the values are combined: "mean", which is the default, "min", "max" or "sum". "item" gives the
+                last value, and "item_series" gives a list. "lifetime_sum" adds up the values of all iterations.
+            window: the number of latest values that are combined. By default, those of the iteration are combined.
+            clear_on_reduce: with True, the window has no values of earlier iterations. The default is False.
         """
         check_choice("reduce", reduce, *_REDUCTIONS)
         series = _Series(
