@@ -10,6 +10,7 @@ import (
 
 // programVariables have no effect on the workers and the submissions that inherit them from a node.
 var programVariables = []struct{ name, why string }{
+	{"RAY_AIR_LOCAL_CACHE_DIR", "use storage_path"},
 	{"RAY_CLIENT_RECONNECT_GRACE_PERIOD", "set MOBULA_RECONNECT_GRACE_SECONDS for the node"},
 	{"RAY_DEBUG", `use breakpoint() and "mobula debug"`},
 	{"RAY_LD_PRELOAD_ON_WORKERS", "set LD_PRELOAD in env_vars"},
@@ -22,19 +23,13 @@ var programVariables = []struct{ name, why string }{
 
 // libraryVariables work only in jobs that use Ray's own libraries.
 var libraryVariables = []string{
-	"RAY_AIR_LOCAL_CACHE_DIR", "RAY_DATA_AUTOLOAD_PICKLE_OBJECT_SCALAR",
-	"RAY_DATA_ENABLE_ARROW_BACKED_PANDAS_CONVERSION", "RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING",
-	"RAY_DATA_ENFORCE_SCHEMAS", "RAY_DATA_EXECUTION_CALLBACKS", "RAY_DATA_LOGGING_CONFIG", "RAY_DATA_LOG_ENCODING",
-	"RAY_DATA_MAX_CONSECUTIVE_ACTOR_INIT_DEATHS", "RAY_DATA_RAISE_ORIGINAL_MAP_EXCEPTION",
+	"RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_DATA_LOGGING_CONFIG", "RAY_DATA_LOG_ENCODING",
 	"RAY_SERVE_ENABLE_DIRECT_INGRESS", "RAY_SERVE_ENABLE_HA_PROXY", "RAY_SERVE_TRACING_EXPORTER_IMPORT_PATH",
-	"RAY_STORAGE", "RAY_TRAIN_COUNT_PREEMPTION_AS_FAILURE", "RAY_TRAIN_ENABLE_NCCL_HANG_DETECTOR",
-	"RAY_TRAIN_V2_ENABLED", "RAY_TRAIN_WORKER_HEALTH_CHECK_TIMEOUT_S",
+	"RAY_TRAIN_COUNT_PREEMPTION_AS_FAILURE", "RAY_TRAIN_ENABLE_NCCL_HANG_DETECTOR",
 }
 
 // onByDefault are the switches that ask for something only when they are turned off.
-var onByDefault = []string{
-	"RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_TRAIN_V2_ENABLED",
-}
+var onByDefault = []string{"RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_TRAIN_COUNT_PREEMPTION_AS_FAILURE"}
 
 // asksForSomething reports whether a variable's value differs from what happens anyway.
 func asksForSomething(name string) bool {

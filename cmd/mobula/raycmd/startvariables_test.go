@@ -68,11 +68,11 @@ func TestVariablesForProgramsGiveNotesIfTheyAskForSomething(t *testing.T) { //no
 		name, value string
 		notes       int
 	}{
-		{"RAY_kill_child_processes_on_worker_exit", "0", 1},
-		{"RAY_kill_child_processes_on_worker_exit", "1", 0},
+		{"RAY_TRAIN_COUNT_PREEMPTION_AS_FAILURE", "0", 1},
+		{"RAY_TRAIN_COUNT_PREEMPTION_AS_FAILURE", "1", 0},
 		{"RAY_scheduler_spread_threshold", "0", 1},
-		{"RAY_DATA_ENFORCE_SCHEMAS", "1", 1},
-		{"RAY_DATA_ENFORCE_SCHEMAS", "0", 0},
+		{"RAY_SERVE_ENABLE_HA_PROXY", "1", 1},
+		{"RAY_SERVE_ENABLE_HA_PROXY", "0", 0},
 	} {
 		t.Setenv(c.name, c.value)
 		if notes := applyVariables(&agent.Config{}); len(notes) != c.notes {

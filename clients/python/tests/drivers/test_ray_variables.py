@@ -152,7 +152,7 @@ def test_a_jobs_env_vars_give_one_warning_too(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setenv("RAY_DEBUG", "1")
-    variables = {"RAY_DATA_ENFORCE_SCHEMAS": "1", "RAY_DEBUG": "1", "RAY_task_oom_retries": "0"}
+    variables = {"RAY_DEBUG": "1", "RAY_SERVE_ENABLE_HA_PROXY": "1", "RAY_task_oom_retries": "0"}
     mobula.init("local", num_cpus=1, runtime_env={"env_vars": {**variables, "RAY_LOG_TO_STDERR": "0"}})
     assert sorted(message.split()[0] for message in caplog.messages) == list(variables)
 

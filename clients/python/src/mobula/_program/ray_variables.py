@@ -16,6 +16,7 @@ _UV_HOOK = "ray._private.runtime_env.uv_runtime_env_hook.hook"
 """Ray's hook for ``uv run``, whose work ``init`` does anyway."""
 
 WITHOUT_EFFECT = {
+    "RAY_AIR_LOCAL_CACHE_DIR": "use storage_path",
     "RAY_BACKEND_LOG_JSON": "a node writes its own log as text",
     "RAY_CLIENT_RECONNECT_GRACE_PERIOD": "set MOBULA_RECONNECT_GRACE_SECONDS for the node",
     "RAY_DEBUG": "use breakpoint() and `mobula debug`",
@@ -32,22 +33,16 @@ WITHOUT_EFFECT = {
     "RAY_scheduler_spread_threshold": 'use scheduling_strategy="SPREAD" or a placement group',
     "RAY_worker_niceness": "use enable_resource_isolation",
 }
-"""The variables of Ray's core whose effect a user would miss, with advice."""
+"""The variables of Ray whose effect a user would miss, with advice."""
 
 OF_LIBRARIES = (
-    "RAY_AIR_LOCAL_CACHE_DIR", "RAY_DATA_AUTOLOAD_PICKLE_OBJECT_SCALAR",
-    "RAY_DATA_ENABLE_ARROW_BACKED_PANDAS_CONVERSION", "RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING",
-    "RAY_DATA_ENFORCE_SCHEMAS", "RAY_DATA_EXECUTION_CALLBACKS", "RAY_DATA_LOGGING_CONFIG", "RAY_DATA_LOG_ENCODING",
-    "RAY_DATA_MAX_CONSECUTIVE_ACTOR_INIT_DEATHS", "RAY_DATA_RAISE_ORIGINAL_MAP_EXCEPTION",
+    "RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_DATA_LOGGING_CONFIG", "RAY_DATA_LOG_ENCODING",
     "RAY_SERVE_ENABLE_DIRECT_INGRESS", "RAY_SERVE_ENABLE_HA_PROXY", "RAY_SERVE_TRACING_EXPORTER_IMPORT_PATH",
-    "RAY_STORAGE", "RAY_TRAIN_COUNT_PREEMPTION_AS_FAILURE",
-    "RAY_TRAIN_ENABLE_NCCL_HANG_DETECTOR", "RAY_TRAIN_V2_ENABLED", "RAY_TRAIN_WORKER_HEALTH_CHECK_TIMEOUT_S",
+    "RAY_TRAIN_COUNT_PREEMPTION_AS_FAILURE", "RAY_TRAIN_ENABLE_NCCL_HANG_DETECTOR",
 )  # fmt: skip
 """Such variables of Ray's libraries. They work if the program uses those libraries."""
 
-ON_BY_DEFAULT = frozenset({
-    "RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_TRAIN_V2_ENABLED",
-})  # fmt: skip
+ON_BY_DEFAULT = frozenset({"RAY_DATA_ENABLE_TENSOR_EXTENSION_CASTING", "RAY_TRAIN_COUNT_PREEMPTION_AS_FAILURE"})
 """Of both kinds, the switches that ask for something only when they are turned off."""
 
 _NUMBERS = frozenset({

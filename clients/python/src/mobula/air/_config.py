@@ -244,7 +244,8 @@ class RunConfig:
     Attributes:
         name: the run's directory below ``storage_path``. The default is the name of the trainable or of the trainer's
             class, followed by the time. A trainer resumes from the latest checkpoint in this directory.
-        storage_path: a directory, or a URI such as ``s3://bucket/folder``. The default is ``~/ray_results``.
+        storage_path: a directory, or a URI such as ``s3://bucket/folder``. The default is ``~/ray_results``,
+            unless RAY_STORAGE sets another for Tune.
         storage_filesystem: the pyarrow file system that contains ``storage_path``. By default, the path determines it.
         failure_config: how often the run restarts after a failure. By default, it does not restart.
         checkpoint_config: which checkpoints are kept. By default, all are kept.

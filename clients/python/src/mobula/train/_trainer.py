@@ -14,6 +14,7 @@ from mobula._library_api.signatures import read_signature
 from mobula.air import Checkpoint, Context, Result, RunConfig, ScalingConfig
 from mobula.air._config import run_location, without_preset
 from mobula.air._metrics import Metrics
+from mobula.air._result import RESULT_FILE
 from mobula.air._workspace import Workspace
 from mobula.train._backend import BackendConfig
 from mobula.train._callbacks import UserCallback
@@ -106,7 +107,7 @@ class DataParallelTrainer:
             TrainingFailedError: the cluster lacks the resources for the workers, or the ranks do not report equally
                 often.
         """
-        if os.environ.get("RAY_TRAIN_V2_ENABLED", "").lower() in ("0", "false"):
+        if os.environ.get("RAY_TRAIN_V2_ENABLED", "").lower() in ("0", "false") and not _has_begun(self.run_config):
             from mobula.train import _trial
 
             return _trial.fit(self)
@@ -163,6 +164,11 @@ class DataParallelTrainer:
         from mobula.train import _trial
 
         return _trial.trainable(self)
+
+
+def _has_begun(config: RunConfig) -> bool:
+    """Reports whether a run of this name has written its results outside Tune. Such a run continues where it is."""
+    return bool(config.name) and (without_preset(config).storage / f"{config.name}/{RESULT_FILE}").is_file()
 
 
 def _check(config: RunConfig) -> None:

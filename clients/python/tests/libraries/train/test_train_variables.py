@@ -47,6 +47,16 @@ def test_the_first_version_of_train_runs_a_training_as_a_trial(node, tmp_path, m
         trainer(lambda: 1 / 0).fit()
 
 
+def test_a_run_that_has_begun_without_the_first_version_resumes(node, tmp_path, monkeypatch):
+    def function():
+        with tempfile.TemporaryDirectory() as directory:
+            train.report({"resumed": bool(train.get_checkpoint())}, Checkpoint.from_directory(directory))
+
+    trainer(function, storage_path=tmp_path).fit()
+    monkeypatch.setenv("RAY_TRAIN_V2_ENABLED", "0")
+    assert trainer(function, storage_path=tmp_path).fit().metrics["resumed"]
+
+
 def test_a_worker_that_does_not_answer_has_failed(node, tmp_path, monkeypatch):
     monkeypatch.setenv("RAY_TRAIN_WORKER_HEALTH_CHECK_TIMEOUT_S", "4")
 
