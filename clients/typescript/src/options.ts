@@ -83,7 +83,10 @@ export interface TaskOptions extends ResourceOptions, CallOptions {
    * "mobula.TimeLimitExceeded".
    */
   readonly timeLimitMs?: number;
-  /** Whether the task is also retried when the function fails, or the names of the errors for which it is retried. */
+  /**
+   * Whether the task is also retried when the function fails, or the names of the errors for which it is retried. For a
+   * TypeScript function, list the names of classes, such as `["TypeError"]`. A name also matches the subclasses.
+   */
   readonly retryExceptions?: boolean | readonly string[];
 }
 
@@ -93,7 +96,10 @@ export interface MethodOptions extends CallOptions {
   readonly maxTaskRetries?: number;
   /** One of the actor's `concurrencyGroups`, whose limit applies to the call instead of `maxConcurrency`. */
   readonly concurrencyGroup?: string;
-  /** Whether the call is also retried when the method fails, or the names of the errors for which it is retried. */
+  /**
+   * Whether the call is also retried when the method fails, or the names of the errors for which it is retried. For a
+   * TypeScript method, list the names of classes, such as `["TypeError"]`. A name also matches the subclasses.
+   */
   readonly retryExceptions?: boolean | readonly string[];
 }
 

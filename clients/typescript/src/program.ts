@@ -425,7 +425,10 @@ export function kill(actor: Actor<unknown>, { restart = false } = {}): void {
   session.kill(use(session, held).id.subarray(0, 16), !restart);
 }
 
-/** Finds an actor by its name, in the program's namespace or another. */
+/**
+ * Finds an actor by its name, in the program's namespace or another. `C` is the class that was passed to `actor`, as in
+ * `await getActor<Cart>("cart")`. Without `C`, the type of the handle has no methods.
+ */
 export async function getActor<C>(
   name: string,
   { namespace = "", ...options }: WaitOptions & { readonly namespace?: string } = {},
