@@ -76,9 +76,11 @@ def submit(head: Node, directory: Path, command: str, **fields: object) -> str:
 
 
 @pytest.mark.long(ci=True)
-def test_the_guide_takes_a_uv_project_to_a_cluster(tmp_path: Path, variables: dict[str, str]) -> None:
-    section = (ROOT / "docs/clusters/jobs.md").read_text().partition("## Run a uv project")[2].partition("\n## ")[0]
-    follow(section, tmp_path, variables, 240)
+def test_the_guide_takes_projects_of_uv_and_pip_to_a_cluster(tmp_path: Path, variables: dict[str, str]) -> None:
+    sections = (ROOT / "docs/clusters/jobs.md").read_text().split("\n## ")
+    text = "\n".join(section for section in sections if "/test_projects.py -->" in section)
+    index = os.path.dirname(variables["UV_CONFIG_FILE"])
+    follow(text, tmp_path, {**variables, "PIP_NO_INDEX": "1", "PIP_FIND_LINKS": index}, 240)
 
 
 @pytest.mark.long(ci=True)
