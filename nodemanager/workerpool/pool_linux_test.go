@@ -232,7 +232,7 @@ func TestTheLastOutputIsKeptIfItsReaderIsSlow(t *testing.T) {
 	if err := errors.Join(err, closeAll(writers[:])); err != nil {
 		t.Fatal(err)
 	}
-	pr.drain()
+	new(Pool).drain(pr)
 	if !slices.Equal(lines, []string{"last words"}) {
 		t.Errorf("the output is %q", lines)
 	}
