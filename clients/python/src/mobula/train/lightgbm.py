@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import os
 import socket
+import statistics
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self
 
 import lightgbm
 
@@ -19,6 +20,7 @@ from mobula.train._backend import Backend, BackendConfig
 from mobula.train._boosting import TRAIN_DATASET, BoostingTrainer, labelled_tables, train_options
 from mobula.train._group import WorkerGroup
 from mobula.train._model_checkpoint import ModelCheckpoint
+from mobula.train._session import all_gather
 from mobula.tune.integration.lightgbm import TuneReportCheckpointCallback as RayTrainReportCallback
 
 if TYPE_CHECKING:
@@ -70,6 +72,29 @@ def _join(addresses: list[tuple[str, int]]) -> None:
     )
 
 
+class _AverageMetrics:
+    """Replaces each metric by its mean over the workers, so that all of them stop early in the same round."""
+
+    order = 0  # It runs before the other callbacks.
+
+    def __call__(self, env: Any) -> None:
+        results = env.evaluation_result_list
+        values = zip(*all_gather([result[2] for result in results]), strict=True)
+        for i, (result, of_workers) in enumerate(zip(list(results), values, strict=True)):
+            results[i] = _with_value(result, statistics.fmean(of_workers))
+
+
+def _with_value(result: Any, value: float) -> Any:
+    """Returns an evaluation result with another value. It is a named tuple in later versions of LightGBM."""
+    fields = (*result[:2], value, *result[3:])
+    return type(result)(*fields) if hasattr(result, "_fields") else fields
+
+
+def _stops_early(params: Metrics, callbacks: list[object]) -> bool:
+    names = ("early_stopping_round", "early_stopping_rounds", "early_stopping", "n_iter_no_change")
+    return any(params.get(name) for name in names) or any(hasattr(each, "stopping_rounds") for each in callbacks)
+
+
 def _boost(config: Metrics) -> None:
     options = train_options(config)
     model = RayTrainReportCallback.get_model(checkpoint) if (checkpoint := get_checkpoint()) else None
@@ -77,6 +102,8 @@ def _boost(config: Metrics) -> None:
     callbacks: list[object] = list(options.pop("callbacks", None) or ())
     if not any(isinstance(callback, RayTrainReportCallback) for callback in callbacks):
         callbacks.append(RayTrainReportCallback(**config["_checkpoints"]))
+    if get_context().world_size > 1 and _stops_early(config["params"], callbacks):
+        callbacks.append(_AverageMetrics())
     rounds = config["num_boost_round"] - (model.current_iteration() if model else 0)
     if rounds > 0:
         options.update(
@@ -97,7 +124,7 @@ class LightGBMTrainer(BoostingTrainer):
 
     Without a training function, it calls ``lightgbm.train`` on ``datasets["train"]``. It then evaluates the model on
     every dataset, and reports metrics such as "train-l2". It saves a checkpoint at the end, and whenever the
-    CheckpointConfig says.
+    CheckpointConfig says. With early stopping, each metric is the mean over the workers.
 
     Args:
         train_loop_per_worker: your own training function, which takes ``train_loop_config`` or no argument. By default,

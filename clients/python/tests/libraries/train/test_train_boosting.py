@@ -97,6 +97,21 @@ def test_a_trainer_that_stops_early_has_its_model(tmp_path, library):
     assert 1 <= predictions(trainer.get_model(trainer.fit().checkpoint))[1] <= 3
 
 
+def test_the_workers_of_lightgbm_stop_in_the_same_round(tmp_path, monkeypatch):
+    monkeypatch.setenv("RAY_TRAIN_COLLECTIVE_TIMEOUT_S", "60")
+    # The loss falls for the rows of one worker, and rises for those of the other.
+    valid = data.from_items([{"x": 0.9, "y": 3}] * 20 + [{"x": 0.9, "y": 0}] * 20, override_num_blocks=2)
+    trainer = LightGBMTrainer(
+        label_column="y",
+        params={"learning_rate": 0.1, "nthread": 1, "verbose": -1, "early_stopping_round": 3},
+        num_boost_round=30,
+        datasets={"train": data.from_pandas(pd.DataFrame({"x": X[:, 0], "y": Y})), "valid": valid},
+        scaling_config=train.ScalingConfig(num_workers=2),
+        run_config=train.RunConfig(storage_path=tmp_path),
+    )
+    assert trainer.get_model(trainer.fit().checkpoint).current_iteration() < 10
+
+
 def test_options_of_the_built_in_function_are_refused_beside_another():
     with pytest.raises(ValueError, match="params would have no effect"):
         XGBoostTrainer(lambda: None, params={})
