@@ -179,3 +179,13 @@ def test_a_connection_or_an_address_in_place_of_a_function_is_refused():
         with pytest.raises(TypeError, match="a function that opens a connection"):
             data.range(1).write_sql("INSERT INTO t VALUES (?)", given)
     connection.close()
+
+
+def test_a_new_worker_writes_dates_to_sqlite(tmp_path):
+    connect = partial(sqlite3.connect, str(tmp_path / "days.db"))
+    with closing(connect()) as connection:
+        connection.execute("create table days(day)")
+        fresh = {"runtime_env": {"env_vars": {"WORKER": "without an import of sqlite3"}}}
+        days = data.from_items([{"day": datetime.date(2024, 1, 1)}])
+        days.write_sql("insert into days values(:day)", connect, ray_remote_args=fresh)
+        assert connection.execute("select day from days").fetchall() == [("2024-01-01",)]

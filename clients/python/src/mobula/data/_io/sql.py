@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import closing
@@ -133,6 +134,9 @@ class SQLDatasink(Datasink[None]):
     def write(self, blocks: Iterable[Block], ctx: TaskContext) -> None:
         named = {name for match in _NAMED_PLACEHOLDER.findall(self.sql) for name in match if name}
         with closing(self.connect()) as connection:
+            if type(connection).__module__ == "sqlite3":
+                # A pickled sqlite3.connect imports only the extension, which lacks the adapters of dates and times.
+                importlib.import_module("sqlite3")
             cursor = connection.cursor()
             for block in blocks:
                 if by_name := bool(named & set(block.column_names)):
