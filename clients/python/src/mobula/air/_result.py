@@ -86,7 +86,7 @@ class Result:
     """The outcome of a trial or of a training run.
 
     Attributes:
-        metrics: the last report, with added columns such as ``training_iteration``.
+        metrics: the last report. For a trial of Tune, it has added columns such as ``training_iteration``.
         checkpoint: the latest checkpoint, or None if none was reported.
         error: the exception if the run has failed, or else None.
         path: the directory of the run.
@@ -170,7 +170,15 @@ class Result:
         )
 
     def get_best_checkpoint(self, metric: str, mode: str) -> Checkpoint:
-        """Returns the kept checkpoint with the best value of a metric. Raises RuntimeError if none has it."""
+        """Returns the kept checkpoint with the best value of a metric.
+
+        Args:
+            metric: the name of a metric that was reported with the checkpoints.
+            mode: "min" or "max".
+
+        Raises:
+            RuntimeError: no kept checkpoint has that metric.
+        """
         factor = sign(mode)
         scores = {
             checkpoint: factor * value

@@ -230,6 +230,7 @@ class Expr:
 
     Expressions have Python's arithmetic and comparisons. For "and", "or" and "not", write ``&``, ``|`` and ``~``, with
     each comparison in parentheses. A division of two integers gives an integer, rounded toward zero, as in SQL.
+    ``//`` and ``%`` of two integers follow that division, so ``-7 % 3`` is -1.
 
     Examples:
         >>> from mobula import data

@@ -128,7 +128,7 @@ class Run:
         trainer = self._trainer
         checkpoint = self._record.resume() or trainer.resume_from_checkpoint
         if checkpoint:
-            self._say(f"going on from {checkpoint.path}")
+            self._say(f"resuming from {checkpoint.path}")
         with contextlib.ExitStack() as stack:
             reservation = self._held or stack.enter_context(self._demand.reserve(self._size))
             self._size = reservation.size

@@ -91,7 +91,7 @@ def test_the_settings_and_hooks_of_a_trainer_reach_its_workers(node, tmp_path, c
     ) and result.metrics == {"b": 2}
     nodes = [mobula.get_runtime_context().get_node_id()] * 2
     assert heard == [*({"a": n} for n in (1, 2, 3, 4)), "training", (["rows"], 2, nodes), "shutdown"]
-    assert "going on from" not in capsys.readouterr().err
+    assert "resuming from" not in capsys.readouterr().err
 
 
 def test_a_checkpoint_has_the_name_that_it_is_reported_with(node, tmp_path):
