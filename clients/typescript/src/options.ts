@@ -182,8 +182,7 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
     ...Object.fromEntries(same),
     ...encodeNumbers(given),
     ...(isolated ? { isolation: Isolation.PROCESS } : {}),
-    retryExceptions: retryExceptions !== undefined && retryExceptions !== false,
-    retryExceptionNames: Array.isArray(retryExceptions) ? retryExceptions : [],
+    ...encodeRetries(retryExceptions),
     ...(scheduling === undefined ? {} : { schedulingStrategy: { kind: strategy(scheduling) } }),
     ...(workingDir === undefined
       ? {}
@@ -191,6 +190,13 @@ export function encode(given: TaskOptions & ActorOptions & MethodOptions): Messa
     ...(lifetime === undefined ? {} : { lifetime: Lifetime.DETACHED }),
     resources: Object.fromEntries(Object.entries(resources ?? {}).map(([name, n]) => [name, units(name, n)])),
   };
+}
+
+/** Translates `retryExceptions`. In the protocol, an empty list means every error. JavaScript may list classes. */
+function encodeRetries(given: boolean | readonly (string | { readonly name: string })[] | undefined) {
+  if (typeof given !== "object") return { retryExceptions: given !== undefined && given !== false };
+  const names = Array.isArray(given) ? given.map((each) => (typeof each === "string" ? each : each.name)) : [];
+  return { retryExceptions: names.length > 0, retryExceptionNames: names };
 }
 
 /**

@@ -110,6 +110,9 @@ test("a crashed task is retried, and a task that throws is retried only on reque
   };
   assert.equal(await attempts("crash", "crashes", { maxRetries: 1 }), 2);
   assert.equal(await attempts("error", "throws", {}), 1);
+  assert.equal(await attempts("empty list", "throws", { retryExceptions: [], retryDelayMs: 0 }), 1);
+  const classes = [Error] as unknown as string[]; // as JavaScript may pass them
+  assert.equal(await attempts("classes", "throws", { retryExceptions: classes, retryDelayMs: 0 }), 4);
   assert.equal(await attempts("retried error", "throws", { retryExceptions: true, retryDelayMs: 0 }), 4);
   assert.equal(await attempts("backoff", "throws", { retryExceptions: true, retryDelayMs: 1, retryDelayMaxMs: 4 }), 4);
   const begun = performance.now();
