@@ -137,6 +137,13 @@ def test_a_command_may_replace_pythonpath(head: Node, project: Path, command: st
     assert "found first" in submit(head, project, f"PYTHONPATH=lib {command}")
 
 
+def test_a_command_that_sets_pythonpath_keeps_its_own_ray_and_finds_its_python(head: Node, tmp_path: Path) -> None:
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src/ray.py").write_text("print('the project has its own ray')")
+    assert "its own ray" in submit(head, tmp_path, "PYTHONPATH=src python -c 'import ray'")
+    assert os.path.dirname(sys.executable) in submit(head, tmp_path, "export PYTHONPATH=src; which python")
+
+
 def test_a_task_with_its_own_pythonpath_has_ray_in_its_subprocesses(head: Node, tmp_path: Path) -> None:
     (tmp_path / "main.py").write_text("""
 import subprocess, sys, ray

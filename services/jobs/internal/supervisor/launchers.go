@@ -4,33 +4,49 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
 
-// launchedPrograms start an interpreter.
-var launchedPrograms = []string{"python", "python3", "uv", "pixi", "conda", "micromamba"}
-
-// launcher is a script that puts Mobula's entries back into PYTHONPATH, and then runs the program of its own name. It
-// first removes its directory from PATH, because a program such as pyenv's shim would find the script again.
-const launcher = `#!/bin/sh
+// launcher is the end of a script that puts Mobula's entries back into PYTHONPATH, and then runs the program of its own
+// name. It first removes its directory from PATH, because a program such as pyenv's shim would find the script again.
+const launcher = `
 own=${0%/*}
 PATH=$PATH:
 case $PATH in *"$own:"*) PATH=${PATH%%"$own:"*}${PATH#*"$own:"} ;; esac
-export PATH="${PATH%:}" PYTHONPATH="$MOBULA_SUBMISSION_PYTHONPATH${PYTHONPATH:+:$PYTHONPATH}"
+export PATH="${PATH%:}" PYTHONPATH="$first${PYTHONPATH:+:$PYTHONPATH}:$last"
 exec "${0##*/}" "$@"
 `
+
+// keepsOrLocates matches an entrypoint that only extends PYTHONPATH, or that asks where a program is.
+var keepsOrLocates = regexp.MustCompile(`\$\{?PYTHONPATH\b|\b(which|command -v|type -[pP]) `)
+
+// launchedPrograms returns the programs that get a launcher. An entrypoint may derive other paths from the place of
+// python, so python gets a launcher only if it would certainly lose Mobula's entries.
+func launchedPrograms(entrypoint string) []string {
+	switch {
+	case !strings.Contains(entrypoint, "PYTHONPATH="):
+		return nil
+	case keepsOrLocates.MatchString(entrypoint):
+		return []string{"uv", "pixi"}
+	default:
+		return []string{"uv", "pixi", "python", "python3"}
+	}
+}
 
 // addLaunchers keeps Mobula and "import ray" available to an entrypoint that sets PYTHONPATH, as in
 // "PYTHONPATH=src uv run main.py". It writes the launchers into dir, and puts that directory first in PATH.
 func (p python) addLaunchers(entrypoint, dir string, vars map[string]string) error {
-	if p.Supply == nil || !strings.Contains(entrypoint, "PYTHONPATH=") {
+	programs := launchedPrograms(entrypoint)
+	if p.Supply == nil || programs == nil {
 		return nil
 	}
+	script := "#!/bin/sh\nfirst=" + quote(p.Supply["PYTHONPATH"]) + "\nlast=" + quote(p.rayPath()) + launcher
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return fmt.Errorf("create the launchers: %w", err)
 	}
-	for _, name := range launchedPrograms {
+	for _, name := range programs {
 		installed := slices.ContainsFunc(filepath.SplitList(vars["PATH"]), func(entry string) bool {
 			_, err := os.Stat(filepath.Join(entry, name))
 			return err == nil
@@ -38,11 +54,13 @@ func (p python) addLaunchers(entrypoint, dir string, vars map[string]string) err
 		if !installed {
 			continue // The entrypoint may check for the program, and install it.
 		}
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(launcher), 0o700); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(script), 0o700); err != nil {
 			return fmt.Errorf("create the launchers: %w", err)
 		}
 	}
-	vars["MOBULA_SUBMISSION_PYTHONPATH"] = p.Supply["PYTHONPATH"] + string(filepath.ListSeparator) + p.rayPath()
 	prepend(vars, "PATH", dir)
 	return nil
 }
+
+// quote returns a text as one word of the shell.
+func quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
