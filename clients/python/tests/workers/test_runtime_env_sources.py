@@ -67,7 +67,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 
 
 def answer_in(uri: str) -> str:
-    return Path(prepare.fetch(uri, keep_name=False), "answer.txt").read_text()
+    return Path(prepare._fetch(uri, keep_name=False), "answer.txt").read_text()
 
 
 def test_each_login_is_sent(server: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -206,3 +206,17 @@ def test_uv_keeps_an_inherited_package_that_satisfies_the_request(
     assert [folder.name for folder in Path(venv.site_directory(python)).glob("*.dist-info")] == (
         [] if is_kept else ["cloudpickle-99.0.dist-info"]
     )
+
+
+@pytest.mark.long(ci=True)
+def test_a_relative_requirements_file_is_in_the_working_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MOBULA_CACHE_DIR", str(tmp_path / "cache"))
+    wheel(tmp_path, "shopkit", "1.0", "")
+    spec = {"packages": ["-r requirements.txt"], "uv_pip_install_options": ["--no-index", f"--find-links={tmp_path}"]}
+    variables = {**os.environ, venv.WORKING_DIR: str(tmp_path)}
+    with pytest.raises(venv.InstallError, match=r"requirements\.txt"):
+        venv.ensure("uv", spec, variables)
+    (tmp_path / "requirements.txt").write_text("shopkit\n")
+    subprocess.run([venv.ensure("uv", spec, variables), "-c", "import shopkit"], check=True)

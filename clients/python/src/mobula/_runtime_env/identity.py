@@ -28,6 +28,18 @@ _SOURCE_VARIABLES = (
 _FILE_VARIABLES = ("PIP_CONSTRAINT", "PIP_REQUIREMENT", "UV_CONSTRAINT", "UV_OVERRIDE")
 
 
+def locate(line: str, directory: str) -> str:
+    """Returns a requirement in which the relative path of an included file starts from ``directory``.
+
+    An installer would start from the directory of the file that Mobula writes for it.
+    """
+    include = _INCLUDE.fullmatch(line.strip())
+    if not include or include[2].startswith("$") or "://" in include[2]:
+        return line
+    path = os.path.abspath(os.path.join(directory, include[2]))
+    return line if os.path.isabs(include[2]) else f"{include[1]} {path}"
+
+
 class Requirements:
     """Describes requirements for an installer that has these variables.
 

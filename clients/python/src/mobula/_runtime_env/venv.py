@@ -55,6 +55,7 @@ def ensure(tool: str, spec: Mapping[str, Any], variables: Mapping[str, str]) -> 
         InstallError: the installer failed.
         OSError: there is no room, or no right to write.
     """
+    spec = {**spec, "packages": [identity.locate(line, variables.get(WORKING_DIR, "")) for line in spec["packages"]]}
 
     def build(path: str) -> None:
         _make(path)
