@@ -101,6 +101,8 @@ def _apply_plugins(env: Mapping[str, Any], command: list[str], variables: dict[s
     context = plugins.apply(env, shlex.join(command))
     given = env.get("env_vars") or {}  # The node has set these already, and has replaced the ${NAME} in them.
     variables |= {name: os.path.expandvars(text) for name, text in context.env_vars.items() if given.get(name) != text}
+    for name in given.keys() - context.env_vars.keys():
+        os.environ.pop(name, None)
     return ["bash", "-c", " ".join([*context.command_prefix, "exec", context.py_executable, '"$@"']), "bash"]
 
 
