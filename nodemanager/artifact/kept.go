@@ -21,7 +21,7 @@ import (
 // SnapshotsOf returns the names of the snapshots that a runtime environment needs, in order and without duplicates.
 func SnapshotsOf(environment string) []string {
 	var names []string
-	for _, m := range snapshotURI.FindAllStringSubmatch(environment, -1) {
+	for _, m := range snapshotURI.FindAllStringSubmatch(Required(environment), -1) {
 		names = append(names, m[1])
 	}
 	slices.Sort(names)

@@ -78,3 +78,13 @@ func TestAProgramThatWasCopiedInPartIsNotKept(t *testing.T) {
 		t.Errorf("the second attempt has kept %q", got)
 	}
 }
+
+func TestADurableActorDoesNotNeedTheCopiesOfDownloadedArchives(t *testing.T) {
+	t.Parallel()
+	copied, sent := strings.Repeat("a", 32), strings.Repeat("b", 32)
+	environment := `{"_fetched": {"key": "file:///node/runtime/` + copied + `/main.zip"}, ` +
+		`"py_modules": ["file:///node/runtime/` + sent + `"], "working_dir": "https://example.com/main.zip"}`
+	if got := SnapshotsOf(environment); len(got) != 1 || got[0] != sent {
+		t.Errorf("the actor needs %q, want only %s", got, sent)
+	}
+}

@@ -26,6 +26,13 @@ import (
 // to node.
 var snapshotURI = regexp.MustCompile(`"file://[^"]*/runtime/([0-9a-f]{32})((?:/[^"]*)?)"`)
 
+// downloads matches the field in which a Python client lists its copies of downloaded archives.
+var downloads = regexp.MustCompile(`"_fetched": ?\{[^}]*\}`)
+
+// Required returns a text with only those snapshots of a runtime environment that its workers cannot do without. If a
+// node lacks the copy of a downloaded archive, its worker downloads the archive again.
+func Required(environment string) string { return downloads.ReplaceAllString(environment, "") }
+
 // IsSnapshot reports whether a URI names a whole snapshot. The content of a snapshot never changes.
 func IsSnapshot(uri string) bool {
 	m := snapshotURI.FindStringSubmatch(`"` + uri + `"`)

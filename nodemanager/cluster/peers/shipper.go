@@ -112,7 +112,11 @@ func (sp *Shipper) source(j *kernel.Job) (from kernel.DriverNode) {
 // Fetch copies what the workers of a remote job need from the driver's node: the snapshots of their runtime
 // environment, and a program or a directory unless its path is empty.
 func (sp *Shipper) Fetch(j *kernel.Job, environment, program, directory string) error {
-	if err := sp.fetchSnapshots(j, environment); err != nil {
+	err := sp.fetchSnapshots(j, environment)
+	if required := artifact.Required(environment); err != nil && required != environment {
+		err = sp.fetchSnapshots(j, required)
+	}
+	if err != nil {
 		return err
 	}
 	switch {

@@ -220,7 +220,7 @@ func (df *DurableFiles) provide(ctx context.Context, o *ownerlessActor) error {
 	if err := o.checkInterpreter(ctx, df.workers.StartTool); err != nil {
 		return cmp.Or(ctx.Err(), fmt.Errorf("%w: %w", errLacksFile, err))
 	}
-	for _, name := range df.artifacts.MissingSnapshots(o.environment()) {
+	for _, name := range df.artifacts.MissingSnapshots(artifact.Required(o.environment())) {
 		if err := df.loadSnapshot(ctx, name); err != nil {
 			return err
 		}

@@ -5,7 +5,9 @@ from __future__ import annotations
 import functools
 import http.server
 import io
+import shutil
 import site
+import socket
 import subprocess
 import threading
 import zipfile
@@ -19,6 +21,7 @@ from support.submissions import client_of, output_of
 
 import mobula
 from mobula._runtime_env import answers, venv
+from mobula.util.state import list_tasks
 
 
 @pytest.fixture(autouse=True)
@@ -166,3 +169,31 @@ def test_all_nodes_run_the_archive_that_the_drivers_node_has_fetched(
             nested = mobula.remote(lambda: mobula.get(read.options(resources={"b": 1}).remote()))
             refs = [read.options(resources={name: 1}).remote() for name in "ba"]
             assert mobula.get([*refs, nested.remote()]) == [1, 1, 1]
+
+
+def test_another_node_gets_the_archive_without_what_a_task_has_written(binary: str, branch: str) -> None:
+    @mobula.remote(resources={"a": 1})
+    def litter() -> None:
+        Path("settings.py").write_text("COMMIT = 'changed'")
+        with socket.socket(socket.AF_UNIX) as listener:
+            listener.bind("app.sock")
+
+    mobula.shutdown()
+    with nodes(binary) as group:
+        head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "a=1")
+        group.start("member", *head.join_arguments(), "--resource", "b=1")
+        with mobula.init(str(head.directory), runtime_env={"working_dir": branch}):
+            mobula.get(litter.remote())
+            assert [task.name for task in list_tasks()] == ["litter"]
+            assert mobula.get(mobula.remote(resources={"b": 1})(lambda: __import__("settings").COMMIT).remote()) == 1
+
+
+def test_a_node_downloads_the_archive_if_the_copy_is_gone(binary: str, branch: str) -> None:
+    mobula.shutdown()
+    with nodes(binary) as group:
+        head = group.start("head", "up", "--listen", "127.0.0.1")
+        group.start("member", *head.join_arguments(), "--resource", "b=1")
+        with mobula.init(str(head.directory), runtime_env={"working_dir": branch}):
+            (copy,) = head.directory.glob("runtime/*/main.zip")
+            shutil.rmtree(copy.parent)
+            assert mobula.get(mobula.remote(resources={"b": 1})(lambda: __import__("settings").COMMIT).remote()) == 2

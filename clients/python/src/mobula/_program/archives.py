@@ -1,7 +1,8 @@
 """Gives all nodes of a job the same content for the URIs in the job's runtime environment.
 
 The archive at a URI may change while a job runs, and a signed link may expire. So the driver's node downloads each
-archive at the start, with that node's own credentials. The other nodes then copy the unpacked archive from there.
+archive at the start, with that node's own credentials. The other nodes then copy the archive from there. A node
+that cannot get that copy downloads the archive itself.
 """
 
 from __future__ import annotations
@@ -35,7 +36,9 @@ def pin(session: Session) -> None:
 
     here = NodeAffinitySchedulingStrategy(session.node_id.hex(), soft=False)
     without_packages = {name: env[name] for name in _NEEDED_TO_FETCH if name in env}
-    task = remote(num_cpus=0, max_retries=0, scheduling_strategy=here, runtime_env=without_packages)(_locate_archives)
+    task = remote(
+        num_cpus=0, max_retries=0, enable_task_events=False, scheduling_strategy=here, runtime_env=without_packages
+    )(_locate_archives)
     process.info["runtime_env"] = {}  # Otherwise the task would inherit the job's packages, and wait for them.
     try:
         env = {**env, FETCHED: get(task.remote(_uris(env)), timeout=_WAIT_SECONDS)}
@@ -61,4 +64,4 @@ def _locate_archives(uris: list[str]) -> dict[str, str]:
     """Returns the value of `FETCHED` on a node that has prepared the environment."""
     from mobula._runtime_env import prepare
 
-    return {prepare.uri_key(uri): "file://" + prepare.fetch(uri, keep_name=False) for uri in uris}
+    return {prepare.uri_key(uri): "file://" + prepare.downloaded(uri) for uri in uris}

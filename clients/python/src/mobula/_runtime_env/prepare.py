@@ -35,13 +35,12 @@ def prepare(env: Mapping[str, Any]) -> Prepared:
     path: list[str] = []
     uses: list[str] = []
     directory = ""
-    fetched = env.get(FETCHED) or {}
     if env.get("working_dir"):
-        directory = fetch(fetched.get(uri_key(env["working_dir"]), env["working_dir"]), keep_name=False)
+        directory = _fetch(_source(env, env["working_dir"]), keep_name=False)
         path.append(directory)
         uses.append(directory)
     for module in env.get("py_modules") or ():
-        entry = fetch(fetched.get(uri_key(module), module), keep_name=uri_key(module) not in fetched)
+        entry = _fetch(_source(env, module), keep_name=True)
         path.append(entry)
         uses.append(entry)
     _localize_python_path()
@@ -110,7 +109,13 @@ def _install(tool: str, env: Mapping[str, Any], prepared: Prepared) -> Prepared:
     return prepared._replace(command=[python], uses=prepared.uses + uses, variables=active)
 
 
-def fetch(uri: str, *, keep_name: bool) -> str:
+def _source(env: Mapping[str, Any], uri: str) -> str:
+    """Returns the URI of the job's copy of an archive if this node has got that copy, and otherwise the archive's."""
+    copy: str = (env.get(FETCHED) or {}).get(uri_key(uri), "")
+    return copy if os.path.exists(copy.removeprefix("file://")) else uri
+
+
+def _fetch(uri: str, *, keep_name: bool) -> str:
     """Returns the directory that a URI names, unpacking and, if need be, downloading an archive."""
     scheme, _, rest = uri.partition("://")
     if scheme == "file":
@@ -120,7 +125,7 @@ def fetch(uri: str, *, keep_name: bool) -> str:
         if os.path.isfile(rest):
             return _unpack_once(uri, lambda: unpacked(rest, _store(), strip=True))
         raise SetupError(f"{uri}: no such file or directory")
-    return _unpack_once(uri, lambda: _download(uri))
+    return _unpack_once(uri, lambda: unpacked(downloaded(uri), _store(), strip=True))
 
 
 def _unpack_once(uri: str, unpack: Callable[[], str]) -> str:
@@ -139,6 +144,11 @@ def uri_key(uri: str) -> str:
     return hashlib.sha256(os.fsencode(uri)).hexdigest()
 
 
+def downloaded(uri: str) -> str:
+    """Returns the path of the job's copy of an archive on this node. The first call downloads it."""
+    return answers.once(f"archive {uri}", lambda: _download(uri), os.path.isfile)
+
+
 def _download(uri: str) -> str:
     import shutil
     import tempfile
@@ -155,15 +165,33 @@ def _download(uri: str) -> str:
             archive = download(uri, work)
         except (ImportError, OSError, ValueError) as e:
             raise SetupError(f"{redact(uri)} could not be fetched: {redact(str(e))}") from None
-        directory = unpacked(archive, _store(), strip=True)
+        copy = _keep(archive, _store())
         if (private := os.environ.get("MOBULA_SUBMISSION_DIR")) and private == os.environ.get(_DIRECTORY):
             os.makedirs(kept := os.path.join(private, "downloads", uri_key(uri)), exist_ok=True)
             shutil.move(archive, os.path.join(kept, os.path.basename(archive)))
-        return directory
+        return copy
+
+
+def _keep(archive: str, store: str) -> str:
+    """Returns the path of an archive's copy in a snapshot of its own. No worker writes there."""
+    import hashlib
+    import shutil
+
+    from mobula._runtime_env import snapshot
+
+    name = os.path.basename(archive)
+    with open(archive, "rb") as file:
+        digest = hashlib.file_digest(file, lambda: hashlib.sha256(b"archive " + os.fsencode(name)))
+
+    def fill_in(work: str) -> None:
+        shutil.copy(archive, work)
+
+    os.makedirs(store, mode=0o700, exist_ok=True)
+    return os.path.join(snapshot.into(store, fill_in, digest), name)
 
 
 def submitted_archives(env: Mapping[str, Any], store: str) -> dict[str, str]:
-    """Unpacks the archives that were downloaded for this submission's entrypoint among a node's snapshots.
+    """Copies the archives that were downloaded for this submission's entrypoint among a node's snapshots.
 
     It returns the value of `send.FETCHED`. So the workers on all nodes run the same code as the entrypoint.
     """
@@ -171,7 +199,7 @@ def submitted_archives(env: Mapping[str, Any], store: str) -> dict[str, str]:
     for uri in filter(None, [env.get("working_dir"), *env.get("py_modules", ())]):
         kept = os.path.join(os.environ["MOBULA_SUBMISSION_DIR"], "downloads", uri_key(uri))
         for name in os.listdir(kept) if os.path.isdir(kept) else ():
-            found[uri_key(uri)] = "file://" + unpacked(os.path.join(kept, name), store, strip=True)
+            found[uri_key(uri)] = "file://" + _keep(os.path.join(kept, name), store)
     return found
 
 
