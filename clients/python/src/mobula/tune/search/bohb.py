@@ -35,7 +35,7 @@ def _parameter(name: str, axis: Span | Categorical) -> object:
 class TuneBOHB(FlatSearcher):
     """Draws configurations near those that did best at the latest iteration that enough trials have reached.
 
-    Use it with the scheduler ``HyperBandForBOHB``, or with any other scheduler that stops trials early.
+    Use it with the scheduler ``HyperBandScheduler``, or with any other scheduler that stops trials early.
 
     Args:
         space: instead of the experiment's space: Tune's domains, or a ``ConfigSpace.ConfigurationSpace``.
