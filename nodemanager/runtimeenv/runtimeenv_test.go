@@ -13,7 +13,8 @@ func TestARuntimeEnvironmentIsRead(t *testing.T) {
 		timeout time.Duration
 	}{
 		{"", false, SetupTimeout},
-		{`{"env_vars":{"A":"1"},"nobody":"knows"}`, false, SetupTimeout},
+		{`{"env_vars":{"A":"1"},"_private":"field"}`, false, SetupTimeout},
+		{`{"weights":"for a plugin"}`, true, SetupTimeout},
 		{`{"worker_process_setup_hook":"m.f"}`, false, SetupTimeout},
 		{`{"pip":{"packages":["x"]},"config":{"setup_timeout_seconds":2.5}}`, true, 2500 * time.Millisecond},
 		{`{"uv":{"packages":["x"]},"config":{"setup_timeout_seconds":-1}}`, true, setupForever},
