@@ -221,9 +221,10 @@ _PYTHON = f"{sys.version_info[0]}.{sys.version_info[1]}"
 
 def reduce_bytecode(code: CodeType) -> tuple[Any, ...]:
     """Reduce a code object, with the name of its file and the version of Python."""
-    from mobula import _cloudpickle
+    import cloudpickle
 
-    arguments = list(_cloudpickle.Pickler.dispatch_table[CodeType](code)[1])
+    reducers = sys.modules[cloudpickle.Pickler.__module__]  # cloudpickle 2 has them in a module of their own.
+    arguments = list(reducers._code_reduce(code)[1])
     # cloudpickle 3.1.3 omits the file name, so tracebacks would show no file and no line
     arguments[_FILENAME] = "".join(code.co_filename)
     return load_code, (_PYTHON, *arguments)
