@@ -51,14 +51,14 @@ def test_a_wrong_output_in_a_page_fails(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text("```python\nimport math\n```\n\n```python\nprint(math.isqrt(9))\n```\n```text\n4\n```\n")
     (program,) = manual.programs(page)
-    with pytest.raises(AssertionError, match="printed\n *3"):
+    with pytest.raises(AssertionError, match=r"printed\n *3"):
         manual.run(program, tmp_path)
 
 
 def test_a_wrong_output_in_a_docstring_fails(tmp_path: Path) -> None:
     source = tmp_path / "source.py"
     source.write_text('def f():\n    """\n    >>> 1 + 2\n    4\n    """\n')
-    with pytest.raises(AssertionError, match="Got:\n *3"):
+    with pytest.raises(AssertionError, match=r"Got:\n *3"):
         docstrings.run(source, tmp_path)
 
 
