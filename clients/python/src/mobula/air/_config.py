@@ -317,7 +317,7 @@ class RunConfig:
 
 def without_preset(config: RunConfig) -> RunConfig:
     """Returns the settings as they would be without RAY_STORAGE, which Ray applies to Tune but not to Train."""
-    is_preset = vars(config).get("_preset", "") == config.storage_path
+    is_preset = "_preset" in vars(config) and vars(config)["_preset"] == config.storage_path
     return replace(config, storage_path=_DEFAULT_STORAGE) if is_preset else config
 
 
