@@ -87,7 +87,7 @@ markdown_extensions:
       relaxed_headers: true # Some blocks begin with "python notest".
   - toc:
       permalink: true
-      toc_depth: 3
+      toc_depth: 4 # The methods of the API pages have this depth.
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } } # Headings get the same anchors as in the repository.
 
 plugins:
