@@ -54,6 +54,7 @@ func (p python) addLaunchers(entrypoint, dir string, vars map[string]string) err
 		if !installed {
 			continue // The entrypoint may check for the program, and install it.
 		}
+		//nolint:gosec // The script must be executable, and only its owner may use it.
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(script), 0o700); err != nil {
 			return fmt.Errorf("create the launchers: %w", err)
 		}
