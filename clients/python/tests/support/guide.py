@@ -48,9 +48,15 @@ _TYPED = re.compile(r"(?<=^\(Pdb\) ).*\n", re.MULTILINE)
 _OTHER_MACHINE = re.compile(r"\b10\.0\.0\.\d|\.example\b")
 
 # Keeps the nodes small and their dashboards on free ports. A flag of the page comes later, and so takes precedence.
+# Each command that joins gets its own address. Otherwise a new server could take the port of one that has stopped.
 _WRAPPER = """#!/bin/bash
+small=(--cpus=2 --store-bytes=64MiB --dashboard-port=0)
 case $1 in
-up | join) exec {binary} "$1" --cpus=2 --store-bytes=64MiB --dashboard-port=0 "${{@:2}}" ;;
+up) exec {binary} up "${{small[@]}}" "${{@:2}}" ;;
+join)
+  read -r n _ < <(cksum <<<"$*")
+  host=127.$((n % 250 + 1)).$((n / 250 % 250 + 1)).$((n / 62500 % 250 + 1))
+  exec {binary} join "${{small[@]}}" --listen="$host" "${{@:2}}" ;;
 *) exec {binary} "$@" ;;
 esac
 """
