@@ -23,7 +23,7 @@ from mobula._calls.call import (
     put_large,
 )
 from mobula._calls.code import Code
-from mobula._calls.describe import NOTHING, Class, CrossLanguageClass, describe
+from mobula._calls.describe import NOTHING, Class, CrossLanguageClass, describe, without_task_events
 from mobula._calls.handle import ActorHandle, check_namespace, look_up
 from mobula._calls.numbers import check_node_has, fill_numbers, without_booleans
 from mobula._calls.options import MAX_CONCURRENCY_ASYNC, UNITS, captured, check_actor, check_fits, clamp, fill_common
@@ -158,6 +158,8 @@ class ActorClass(Generic[T]):
         self._constructor.check(args, kwargs)
         s = session()
         description = self._describe()
+        if options.get("enable_task_events") is False:
+            description = without_task_events(description)
         self._code.find_imports(self._class, args, kwargs)
         packed, ref_args, keywords = _values.pack_args(args, kwargs, function=f"{self._class_name}.__init__")
         if self._code.awaits_tensors and may_have_tensors(packed, ref_args):

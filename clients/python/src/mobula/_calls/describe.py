@@ -136,6 +136,16 @@ def describe(cls: type, name: str) -> Class:
     return Class(name, methods, is_async)
 
 
+def without_task_events(cls: Class) -> Class:
+    """Returns a description whose methods have ``enable_task_events=False``, unless they set that option themselves."""
+
+    def changed(m: Method) -> Method:
+        options = m.options | {"enable_task_events": bool(m.options.get("enable_task_events"))}
+        return Method(m.name, m.signature, m.is_generator, options, m.decorator)
+
+    return Class(cls.name, {name: changed(m) for name, m in cls.methods.items()}, cls.is_async)
+
+
 NOTHING = Signature([], 0, 0, {}, False, False)
 
 

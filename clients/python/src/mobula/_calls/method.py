@@ -94,7 +94,8 @@ def method(*args: Any, **kwargs: Any) -> Any:
         portable (bool): whether the result is stored in a form that Go and TypeScript can read. The default is False.
         _generator_backpressure_num_objects (int): the number of items by which a generator may be ahead of its reader.
             By default, only the job's room for stream items limits it.
-        enable_task_events (bool): whether the call is kept in the history of finished tasks. The default is True.
+        enable_task_events (bool): whether the call is kept in the history of finished tasks. The default is the
+            actor's option.
 
     Raises:
         AssertionError: an option is unknown.

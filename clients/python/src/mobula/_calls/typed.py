@@ -509,7 +509,8 @@ class MethodOptions(TypedDict, total=False):
         portable: whether the result is stored in a form that Go and TypeScript can read. The default is False.
         _generator_backpressure_num_objects: the number of items by which a generator may be ahead of its reader. By
             default, only the job's room for stream items limits it.
-        enable_task_events: whether the call is kept in the history of finished tasks. The default is True.
+        enable_task_events: whether the call is kept in the history of finished tasks. The default is the actor's
+            option.
         tensor_transport: accepted for compatibility with Ray. It can only be ``"object_store"``.
         _num_objects_per_yield: accepted for compatibility with Ray. It can only be 1.
     """
