@@ -203,4 +203,11 @@ class Settings:
             logger.warning(
                 "%s.%s has no effect, because neither Mobula nor Ray 2.61 has such a setting", self._OWNER, name
             )
+        elif name == "enable_tensor_extension_casting" and not value:
+            logger.warning(
+                "%s.%s = %r has no effect, because a DataFrame always has NumPy's arrays in a column of tensors",
+                self._OWNER,
+                name,
+                value,
+            )
         super().__setattr__(name, value)

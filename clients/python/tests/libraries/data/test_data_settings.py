@@ -41,6 +41,11 @@ def test_an_attribute_that_ray_does_not_have_gives_one_warning(caplog):
     assert context.copy().team == "ads" and caplog.text.count("DataContext.team has no effect") == 1
 
 
+def test_turning_off_the_casting_of_tensors_gives_a_warning(caplog):
+    data.DataContext().enable_tensor_extension_casting = False
+    assert "DataContext.enable_tensor_extension_casting = False has no effect" in caplog.text
+
+
 def test_a_refused_setting_cannot_be_changed_in_place():
     with pytest.raises(AttributeError, match=r"write_file_retry_on_errors.*--libraries=ray"):
         data.DataContext().write_file_retry_on_errors.append("timeout")
