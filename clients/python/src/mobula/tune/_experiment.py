@@ -69,6 +69,11 @@ def conduct(plan: Plan, resume: Resume | None = None) -> ExperimentAnalysis:
         for callback in plan.callbacks:
             callback.setup(stop=plan.run.stop, num_samples=plan.tune.num_samples, total_num_samples=generator.total)
         if not resume:
+            if journal.size:
+                warn(
+                    f"{location} has an earlier experiment, whose trials keep their files but can no longer be "
+                    "restored. To continue an experiment, use Tuner.restore. To keep both, give each its own name"
+                )
             _begin(workspace, settings)
             journal.begin(state)
         status = stack.enter_context(status_publisher(plan, location, runner.trials, generator))

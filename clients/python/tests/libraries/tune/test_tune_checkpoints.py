@@ -100,6 +100,15 @@ def test_a_name_that_is_used_again_survives_the_deletion_of_its_earlier_checkpoi
     )
 
 
+def test_an_experiment_that_replaces_one_of_the_same_name_says_so(tmp_path, capsys):
+    def fit():
+        tune.Tuner(lambda config: {"x": 1}, run_config=tune.RunConfig(name="same", storage_path=tmp_path)).fit()
+        return capsys.readouterr().err
+
+    assert "has an earlier experiment" not in fit()
+    assert f"{tmp_path / 'same'} has an earlier experiment" in fit()
+
+
 def test_reporting_a_stored_checkpoint_again_does_not_delete_it(tmp_path):
     def loop():
         asynchronous = {"checkpoint_upload_mode": train.CheckpointUploadMode.ASYNC}
