@@ -30,6 +30,11 @@ export function registerError(type: ErrorClass, name: string = type?.name): void
   names.set(type.prototype, PREFIX + name);
 }
 
+/** Returns the name that `registerError` was given for exactly the class with this prototype. */
+export function givenName(prototype: object): string | undefined {
+  return names.get(prototype)?.slice(PREFIX.length);
+}
+
 /** Returns the registered name of an error's class, or of its nearest registered base class. */
 export function registeredName(error: object): string | undefined {
   for (let type = Object.getPrototypeOf(error) as object | null; type; type = Object.getPrototypeOf(type)) {

@@ -85,7 +85,8 @@ export interface TaskOptions extends ResourceOptions, CallOptions {
   readonly timeLimitMs?: number;
   /**
    * Whether the task is also retried when the function fails, or the names of the errors for which it is retried. For a
-   * TypeScript function, list the names of classes, such as `["TypeError"]`. A name also matches the subclasses.
+   * TypeScript function, list the names of classes, such as `["TypeError"]`, or the names that you gave to
+   * `registerError`. A name also matches the subclasses.
    */
   readonly retryExceptions?: boolean | readonly string[];
 }
@@ -98,7 +99,8 @@ export interface MethodOptions extends CallOptions {
   readonly concurrencyGroup?: string;
   /**
    * Whether the call is also retried when the method fails, or the names of the errors for which it is retried. For a
-   * TypeScript method, list the names of classes, such as `["TypeError"]`. A name also matches the subclasses.
+   * TypeScript method, list the names of classes, such as `["TypeError"]`, or the names that you gave to
+   * `registerError`. A name also matches the subclasses.
    */
   readonly retryExceptions?: boolean | readonly string[];
 }

@@ -166,6 +166,15 @@ export const attempt = mobula.remote("attempt", (path: string, outcome: string) 
   throw new Error("the attempt has failed");
 });
 
+class Minified extends Error {}
+mobula.registerError(Minified, "Overloaded");
+
+/** Records an attempt, and throws a subclass of a class that is registered under another name. */
+export const overloaded = mobula.remote("overloaded", (path: string) => {
+  appendFileSync(path, "x");
+  throw new (class extends Minified {})("the server is busy");
+});
+
 /** Sets the numbers to zero. */
 export const erase = mobula.remote("erase", (numbers: Float64Array) => numbers.fill(0).length);
 

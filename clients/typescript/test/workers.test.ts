@@ -102,6 +102,12 @@ test("code that ends its process fails the task, and no other", async () => {
 
 const written = (file: string) => (existsSync(file) ? readFileSync(file, "utf8") : "");
 
+test("retryExceptions matches the name under which a class is registered", async () => {
+  const path = join(directory, "registered");
+  await assert.rejects(remote.overloaded.options({ retryExceptions: ["Overloaded"], retryDelayMs: 0 }).call(path));
+  assert.equal(written(path).length, 4);
+});
+
 test("a crashed task is retried, and a task that throws is retried only on request", async () => {
   const attempts = async (name: string, outcome: string, options: mobula.TaskOptions) => {
     const path = join(directory, name);

@@ -3,7 +3,7 @@ import { inspect } from "node:util";
 
 import { create, toBinary } from "@bufbuild/protobuf";
 
-import { registeredName } from "../error-classes.js";
+import { givenName, registeredName } from "../error-classes.js";
 import { MobulaError, RemoteError, TaskError } from "../errors.js";
 import {
   ErrorKind,
@@ -70,8 +70,8 @@ function stackOf({ stack }: Error): string {
 }
 
 /**
- * Returns the names of an error's classes and its code, for callers that want a task to run again after some errors
- * only.
+ * Returns the names of an error's classes, and the names under which they are registered. A caller may limit retries
+ * to some of them.
  */
 export function errorNames(thrown: unknown): string[] {
   const found: string[] = [];
@@ -80,8 +80,9 @@ export function errorNames(thrown: unknown): string[] {
     type && type !== Object.prototype;
     type = Object.getPrototypeOf(type)
   ) {
-    const name = (type.constructor as { name?: unknown } | undefined)?.name;
-    if (typeof name === "string" && name && found.length < LINKS) found.push(name);
+    const own = (type.constructor as { name?: unknown } | undefined)?.name;
+    for (const name of new Set([own, givenName(type)]))
+      if (typeof name === "string" && name && found.length < LINKS) found.push(name);
   }
   return found;
 }
