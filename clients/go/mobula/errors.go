@@ -193,7 +193,7 @@ type Error struct {
 	value *mobulav1.ErrorValue // as received; nil for an error of this process
 }
 
-// Error returns the message, with the function, the call site and the hint.
+// Error returns the message, with the function, whether the work may have happened, and the hint.
 func (e *Error) Error() string {
 	var b strings.Builder
 	if e.Function != "" && !strings.Contains(e.Message, e.Function) {
@@ -201,12 +201,16 @@ func (e *Error) Error() string {
 		b.WriteString(": ")
 	}
 	b.WriteString(e.Message)
+	var ending string
 	if e.Execution != NotApplicable {
-		fmt.Fprintf(&b, " (%s)", e.Execution)
+		ending = fmt.Sprintf(" (%s)", e.Execution)
 	}
 	if e.Hint != "" {
-		b.WriteString("; ")
-		b.WriteString(e.Hint)
+		ending += "; " + e.Hint
+	}
+	// A task that returns the error of another task has that error's ending in its message.
+	if !strings.HasSuffix(e.Message, ending) {
+		b.WriteString(ending)
 	}
 	return b.String()
 }
