@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -107,6 +108,26 @@ func TestFramesArriveWholeAndInOrderHoweverTheyAreFlushed(t *testing.T) {
 	}
 	if err := <-done; err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestFramesThatAreLargerThanTheReadBufferArriveWhole(t *testing.T) {
+	t.Parallel()
+	a, b := pair(t, 0)
+	var reasons []string
+	for _, size := range []int{readBuffer, readBuffer + 1, 5 * readBuffer} {
+		reasons = append(reasons, strings.Repeat("abcdefg", size)[:size], "a small frame follows")
+	}
+	for _, reason := range reasons {
+		if err := a.Send(kind, goodbye(reason)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.Kick()
+	for i, want := range reasons {
+		if got := read(t, b); got != want {
+			t.Errorf("frame %d differs: it has %d bytes, and %d were sent", i, len(got), len(want))
+		}
 	}
 }
 
