@@ -210,8 +210,8 @@ func TestFirstProgramIsTheHelloExample(t *testing.T) {
 // link matches what a document links to.
 var link = regexp.MustCompile(`\]\(([^),\s]+)(?: "[^"]*")?\)`)
 
-// javaScript matches a block of JavaScript or TypeScript, in which a method with a computed name looks like a link.
-var javaScript = regexp.MustCompile("(?s)\n```[jt]s\n.*?\n```")
+// code matches a block of code or a span of code. A call such as Get[int](ref) looks like a link there.
+var code = regexp.MustCompile("(?s)\n```\\w+\n.*?\n```|`[^`\n]+`")
 
 func TestLinksBetweenDocumentsLeadSomewhere(t *testing.T) {
 	t.Parallel()
@@ -220,7 +220,7 @@ func TestLinksBetweenDocumentsLeadSomewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range slices.Concat(documents(t), changes, []string{"CHANGELOG.md"}) {
-		text := javaScript.ReplaceAllString(read(t, path), "")
+		text := code.ReplaceAllString(read(t, path), "")
 		for _, l := range link.FindAllStringSubmatch(text, -1) {
 			target, anchor, _ := strings.Cut(l[1], "#")
 			if strings.Contains(target, "://") {
