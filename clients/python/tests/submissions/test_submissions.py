@@ -657,10 +657,13 @@ def test_packages_are_installed_for_the_entrypoint_and_for_its_tasks(
     # too long for a variable, like a list with hashes
     skipped = [f"absent{i} ; sys_platform == '{'x' * 7000}'" for i in range(100)]
     pip = {"packages": [*skipped, wheel(tmp_path, "installed")], "pip_install_options": ["--no-index"]}
+    project = tmp_path / "project"
+    (project / "project.egg-info").mkdir(parents=True)  # An editable installation leaves it there.
+    (project / "project.egg-info/PKG-INFO").write_text("Metadata-Version: 2.1\nName: project\nVersion: 1\n")
     log = output_of(
         client,
         f"python -c {shlex.quote(PACKAGES_PROGRAM)}",
-        runtime_env={"pip": pip, "py_modules": [wheel(tmp_path, "wheeled")]},
+        runtime_env={"pip": pip, "py_modules": [wheel(tmp_path, "wheeled")], "working_dir": str(project)},
     )
     same_environment = log.partition("driver ")[2].split()[0].replace(str(head.directory), str(member.directory))
     assert (

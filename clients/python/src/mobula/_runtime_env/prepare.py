@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from mobula._runtime_env import answers, copies, supply
@@ -79,13 +79,18 @@ def _localize_python_path() -> None:
         os.environ["PYTHONPATH"] = os.pathsep.join(entry for each in entries for entry in each)
 
 
-def installer_variables() -> dict[str, str]:
-    """Returns the environment of an installer."""
+def installer_variables(snapshots: Sequence[str] = ()) -> dict[str, str]:
+    """Returns the environment of an installer. ``snapshots`` are the directories of working_dir and py_modules.
+
+    The workers of a submission inherit a longer PYTHONPATH than the installer of its entrypoint had. Without the
+    additions, they find the environment that it has made, and do not install the packages again.
+    """
     variables = supply.withdraw(os.environ)
     if "MOBULA_SUBMISSION_UID" in variables and "PYTHONPATH" in variables:
-        # The entrypoint's installer has not seen the substitute for Ray, so it has installed Ray and its extras.
+        # The supervisor has its own copies of the snapshots, with the same names.
+        added = ("/mobula/ray/_path", *(f"/{os.path.basename(snapshot)}" for snapshot in snapshots))
         entries = variables["PYTHONPATH"].split(os.pathsep)
-        variables["PYTHONPATH"] = os.pathsep.join(entry for entry in entries if not entry.endswith("/mobula/ray/_path"))
+        variables["PYTHONPATH"] = os.pathsep.join(entry for entry in entries if not entry.endswith(added))
     return {k: v for k, v in variables.items() if not k.startswith(("MOBULA_ROLE", "MOBULA_RUNTIME"))}
 
 
@@ -93,7 +98,7 @@ def _install(tool: str, env: Mapping[str, Any], prepared: Prepared) -> Prepared:
     from mobula._runtime_env import conda, venv
 
     spec = env[tool]
-    variables = {**installer_variables(), venv.WORKING_DIR: prepared.directory}
+    variables = {**installer_variables(prepared.path), venv.WORKING_DIR: prepared.directory}
     try:
         if tool == "conda":
             python, _, active, uses = conda.ensure(spec, os.environ.get(VERSION, ""), variables)
