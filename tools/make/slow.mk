@@ -261,7 +261,7 @@ hypothesis-test: python ## Run the property tests of the Python client with new 
 	@$(call pytest-in,.venv) $(PARALLEL) -m hypothesis --hypothesis-profile=random $(CORE_ONLY)
 
 libraries-long-%: python .venv-libraries/built .bin/minio.built ## Run the heavy tests of a library. % is data, train, tune, serve, elastic, rl, bridge, frameworks or ray_api.
-	@$(call pytest-in,.venv-libraries) -m '$(HEAVY)' tests/libraries/$* -k 'not test_library_works'
+	@$(call pytest-in,.venv-libraries) -m '$(HEAVY)' tests/libraries/$* -k 'not test_library_works' --shard $(SHARD)/$(SHARDS)
 
 .PHONY: storage-test
 storage-test: python .venv-storage/built .bin/minio.built .bin/azurite.built .bin/fake-gcs-server.built ## Run the contract of the storage layer on S3, s3fs, Azure and GCS, with faults. It needs micromamba.
