@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -12,6 +13,9 @@ import (
 // niceStep is the amount by which the nice value of a worker without a group is raised. At 10, a thread of the node
 // gets nine times as much CPU time as a thread of a worker.
 const niceStep, niceMax = 10, 19
+
+// threadCreation is enough time to finish creating a thread, even if its creator has to wait for a busy CPU.
+const threadCreation = 20 * time.Millisecond
 
 // group implements Group.
 type group struct {
@@ -111,9 +115,15 @@ func (g *group) Remove() Kill {
 
 // lowerPriority gives all threads of a process group a lower priority than this process has. Their new threads and
 // subprocesses inherit that priority.
+//
+// Linux misses a thread that is being created at that moment, because the thread has copied the old priority and is not
+// listed yet. So the call is repeated after a pause.
 func lowerPriority(leader int) {
+	nice := min(ownNice()+niceStep, niceMax)
 	// This needs no privilege, so it fails only if the process has exited or has an even lower priority.
-	_ = unix.Setpriority(unix.PRIO_PGRP, leader, min(ownNice()+niceStep, niceMax))
+	_ = unix.Setpriority(unix.PRIO_PGRP, leader, nice)
+	time.Sleep(threadCreation)
+	_ = unix.Setpriority(unix.PRIO_PGRP, leader, nice)
 }
 
 // ownNice returns the nice value of this process.
