@@ -14,7 +14,7 @@ import (
 // gets nine times as much CPU time as a thread of a worker.
 const niceStep, niceMax = 10, 19
 
-// threadCreation is enough time to finish creating a thread, even if its creator has to wait for a busy CPU.
+// threadCreation is the time that a worker gets to finish creating a thread. A very busy machine may need longer.
 const threadCreation = 20 * time.Millisecond
 
 // group implements Group.
@@ -120,7 +120,7 @@ func (g *group) Remove() Kill {
 // listed yet. So the call is repeated after a pause.
 func lowerPriority(leader int) {
 	nice := min(ownNice()+niceStep, niceMax)
-	// This needs no privilege, so it fails only if the process has exited or has an even lower priority.
+	// The calls need no privilege, so they fail only if the process has exited or has an even lower priority.
 	_ = unix.Setpriority(unix.PRIO_PGRP, leader, nice)
 	time.Sleep(threadCreation)
 	_ = unix.Setpriority(unix.PRIO_PGRP, leader, nice)

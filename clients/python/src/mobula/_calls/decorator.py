@@ -88,8 +88,7 @@ def remote(*args: Any, **options: Any) -> Any:
         name (str): for a task, its name in listings, which by default is the function's name. For an actor, the name by
             which `get_actor` finds it. By default, an actor has no name.
         enable_task_events (bool): whether the work is kept in the history of finished tasks. The default is True.
-            For a class, it is also the default of the methods.
-            For an actor, it covers the constructor, and each method has an option of the same name.
+            For an actor, it covers the constructor, and is the default of each method's option of the same name.
         _labels (dict): labels of the work itself, for listings and queries. The default is none.
         num_returns (int | str): the number of results, each of which gets its own ref. For a generator, ``"streaming"``
             returns a stream, and ``"dynamic"`` returns one ref to all refs of the items. The default is 1, or

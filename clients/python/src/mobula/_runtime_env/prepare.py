@@ -82,8 +82,8 @@ def _localize_python_path() -> None:
 def installer_variables(snapshots: Sequence[str] = ()) -> dict[str, str]:
     """Returns the environment of an installer. ``snapshots`` are the directories of working_dir and py_modules.
 
-    The workers of a submission inherit a longer PYTHONPATH than the installer of its entrypoint had. Without the
-    additions, they find the environment that it has made, and do not install the packages again.
+    The workers of a submission inherit a longer PYTHONPATH than the installer of its entrypoint had. This
+    function removes the added entries, so that the workers reuse the entrypoint's environment.
     """
     variables = supply.withdraw(os.environ)
     if "MOBULA_SUBMISSION_UID" in variables and "PYTHONPATH" in variables:
