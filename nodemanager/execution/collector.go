@@ -7,6 +7,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/scheduler"
 )
 
@@ -69,23 +70,16 @@ func (hc *HandleCollector) check() {
 	}
 	hc.waited, hc.pause = 0, min(max(2, 2*hc.pause), collectorPauseMax)
 	jobs := make(map[*kernel.Job]bool)
+	var handles []*ownership.Object
 	for a := range hc.actors.Values() {
-		if a.State() == lifecycle.Alive && !a.Retained && dropsHandlesLate(a.Job.Language) &&
+		if a.State() == lifecycle.Alive && !a.Retained && kernel.DropsRefsLate(a.Job.Language) &&
 			reservesResources(a.Template) {
-			jobs[a.Job] = true
+			jobs[a.Job], handles = true, append(handles, a.Handle)
 		}
 	}
-	for _, s := range hc.Loop.AllSessions() {
-		if jobs[s.Job] && (s.Worker == nil || dropsHandlesLate(s.Worker.Language)) {
-			// A peer passes it on to its clients of the job.
-			hc.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect))
-		}
-	}
-}
-
-// dropsHandlesLate reports whether a language drops a handle only when its garbage collector runs.
-func dropsHandlesLate(language mobulav1.Language) bool {
-	return language == mobulav1.Language_LANGUAGE_GO || language == mobulav1.Language_LANGUAGE_TYPESCRIPT
+	kernel.CollectRequest{Awaited: handles, Also: func(s *kernel.Session) bool {
+		return jobs[s.Job] && (s.Worker == nil || kernel.DropsRefsLate(s.Worker.Language))
+	}}.Send(hc.Loop)
 }
 
 // workWaits reports whether a task, an actor or a placement group is queued.

@@ -80,14 +80,16 @@ func (rn *ReconnectNotifier) advance(s *kernel.Session, m *driverMove) {
 		&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Drain: m.told})
 }
 
-// askToCollect asks the processes that may hold the awaited objects to collect their garbage. A peer passes that on to
-// its clients.
+// askToCollect asks the processes that may hold the awaited objects to collect their garbage. Until the driver has
+// moved, only its own refs are awaited.
 func (rn *ReconnectNotifier) askToCollect(driver *kernel.Session, m *driverMove) {
-	for _, s := range rn.Loop.AllSessions() {
-		if s == driver || m.left && (s.Job == driver.Job || s.Link != nil && s.Job.Reconnects) {
-			rn.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect))
-		}
+	if !m.left {
+		rn.Loop.Send(driver, mobulav1.FrameKind_FRAME_KIND_COLLECT, new(mobulav1.Collect))
+		return
 	}
+	kernel.CollectRequest{Awaited: m.awaited, Also: func(s *kernel.Session) bool {
+		return s.Job == driver.Job || s.Link != nil && s.Job.Reconnects
+	}}.Send(rn.Loop)
 }
 
 // listAwaited finds the objects that need the session, and reports whether there are any. The scan must be atomic,

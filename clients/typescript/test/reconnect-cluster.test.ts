@@ -13,6 +13,8 @@ import { installPackage } from "./cluster.js";
 import { eventually, long } from "./framework.js";
 import {
   add,
+  type Counter,
+  Counters,
   durable,
   type Journal,
   Journals,
@@ -69,6 +71,25 @@ test("a service leaves a draining node without a failed or reordered call", LONG
   const states = recordStates(t);
   await underLoad(durable.remote(), () => head.run("drain", member.id, "--timeout", "60s"));
   assert.deepEqual(states, ["draining", "connected"]);
+});
+
+test("a drain ends although an actor on a third node has dropped a ref of the old session", LONG, async (t) => {
+  const [head, old, next] = (await startNodes(t, 3)) as [Node, Node, Node];
+  await mobula.init({ address: head.directory, namespace: "shop" });
+  await mobula.get(Counters.options({ name: "counter", lifetime: "detached" }).remote().count.remote([]));
+  await mobula.shutdown();
+  await mobula.init({ address: `${old.directory},${next.directory}`, namespace: "shop" });
+  const counter = await mobula.getActor<Counter>("counter");
+  const refs = [await mobula.put("from before the drain")];
+  await mobula.get(add.remote(1, 1)); // The node must know the ref before the drain begins.
+  const passOn = async () => {
+    await reaches("draining");
+    refs[0] = await mobula.put("spans the move");
+    await reaches("connected");
+    assert.equal(await mobula.get(counter.count.remote(refs.splice(0))), 1);
+  };
+  await Promise.all([head.run("drain", old.id, "--timeout", "60s"), passOn()]);
+  await old.exited();
 });
 
 test("a batch program stays on a draining node", LONG, async (t) => {

@@ -27,6 +27,20 @@ export class Journal {
   }
 }
 
+/** Drops the refs that it gets. It keeps allocating, so that V8 does not run the full collection of an idle process. */
+export class Counter {
+  scratch: number[] = [];
+
+  constructor() {
+    setInterval(() => (this.scratch = new Array<number>(10_000).fill(0)), 5);
+  }
+
+  count(refs: mobula.Ref<string>[]): number {
+    return refs.length;
+  }
+}
+
+export const Counters = mobula.actor("Counter", Counter, { numCpus: 0 });
 export const Journals = mobula.actor("Journal", Journal, { numCpus: 0 });
 export const durable = Journals.options({ name: "journal", lifetime: "detached", maxRestarts: -1, getIfExists: true });
 export const add = mobula.remote("add", (a: number, b: number) => a + b);

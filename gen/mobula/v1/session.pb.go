@@ -6459,12 +6459,17 @@ func (x *SegmentGone) GetSegment() uint32 {
 	return 0
 }
 
-// Collect tells a client that memory is short. The client runs its garbage collector, sends its releases, and unpins the stored values that it is
-// not reading. It asks for them again when it needs them. A node that gets Collect from a peer sends it to its own clients in the job.
+// Collect tells a client that memory is short, or that something waits for its dropped refs. The client runs its garbage collector, sends its
+// releases, and unpins the stored values that it is not reading. It asks for them again when it needs them. A node that gets Collect from a peer
+// sends it to its own clients in the job, and to the holders of the listed objects.
 type Collect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Bytes that the client holds.
-	HeldBytes     uint64 `protobuf:"varint,1,opt,name=held_bytes,json=heldBytes,proto3" json:"held_bytes,omitempty"`
+	HeldBytes uint64 `protobuf:"varint,1,opt,name=held_bytes,json=heldBytes,proto3" json:"held_bytes,omitempty"`
+	// Between nodes: the packed ids of objects that the receiver holds, and whose release is awaited.
+	ObjectIds []byte `protobuf:"bytes,2,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
+	// Between nodes: how many nodes have passed the request on.
+	Hops          uint32 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6502,6 +6507,20 @@ func (*Collect) Descriptor() ([]byte, []int) {
 func (x *Collect) GetHeldBytes() uint64 {
 	if x != nil {
 		return x.HeldBytes
+	}
+	return 0
+}
+
+func (x *Collect) GetObjectIds() []byte {
+	if x != nil {
+		return x.ObjectIds
+	}
+	return nil
+}
+
+func (x *Collect) GetHops() uint32 {
+	if x != nil {
+		return x.Hops
 	}
 	return 0
 }
@@ -8158,10 +8177,13 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"object_ids\x18\x01 \x01(\fR\tobjectIds\"'\n" +
 	"\vSegmentGone\x12\x18\n" +
-	"\asegment\x18\x01 \x01(\rR\asegment\"(\n" +
+	"\asegment\x18\x01 \x01(\rR\asegment\"[\n" +
 	"\aCollect\x12\x1d\n" +
 	"\n" +
-	"held_bytes\x18\x01 \x01(\x04R\theldBytes\"\xa8\x06\n" +
+	"held_bytes\x18\x01 \x01(\x04R\theldBytes\x12\x1d\n" +
+	"\n" +
+	"object_ids\x18\x02 \x01(\fR\tobjectIds\x12\x12\n" +
+	"\x04hops\x18\x03 \x01(\rR\x04hops\"\xa8\x06\n" +
 	"\aExecute\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\rR\x04lane\x12\x1a\n" +

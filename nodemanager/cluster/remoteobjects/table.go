@@ -7,6 +7,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/execution"
 	"github.com/mobula-dev/mobula/nodemanager/kernel"
@@ -241,14 +242,23 @@ func (rt *Table) NodeLost(l *kernel.Link, cause *mobulav1.ErrorValue) {
 	rt.losses.Reconstruct(due)
 }
 
-// OnCollect tells the job's local clients that a peer is short of memory, because their refs may keep objects alive
-// there.
+// OnCollect passes on a peer's request to collect garbage. It goes to the job's local clients, because their refs may
+// keep objects alive on the peer, and to the holders of the objects that it lists.
 func (rt *Table) OnCollect(s *kernel.Session, m *mobulav1.Collect) error {
-	for _, client := range rt.Loop.AllSessions() {
-		if client.Job == s.Job && client.Link == nil {
-			rt.Loop.Send(client, mobulav1.FrameKind_FRAME_KIND_COLLECT, m)
+	ids, err := id.Objects(m.GetObjectIds())
+	if err != nil {
+		return &wire.ProtocolError{Reason: err.Error()}
+	}
+	request := kernel.CollectRequest{
+		From: s, Hops: m.GetHops() + 1, HeldBytes: m.GetHeldBytes(),
+		Also: func(client *kernel.Session) bool { return client.Job == s.Job && client.Link == nil },
+	}
+	for oid := range ids {
+		if o := rt.Dir.Lookup(oid); o != nil {
+			request.Awaited = append(request.Awaited, o)
 		}
 	}
+	request.Send(rt.Loop)
 	return nil
 }
 
