@@ -46,6 +46,11 @@ var edits = []edit{
 		"if simulationKey != 0 && next { next = gp.bubble != nil && simulationRand()&1 == 0 }"),
 	// A goroutine keeps the processor until it blocks, also during a system call.
 	after("runtime/proc.go", "func retake(now int64) uint32 {\n", "if simulationKey != 0 { return 0 }"),
+	// The monitor thread can pass that check just before a run begins, and continue during the run. So the check is
+	// repeated where the key cannot change: while the goroutine is held in its system call, and on its own thread.
+	after("runtime/proc.go", "\t\t// is at worst stuck spinning in exitsyscall.\n",
+		"if simulationKey != 0 { thread.resume(); goto done }"),
+	after("runtime/preempt.go", "func canPreemptM(mp *m) bool {\n", "if simulationKey != 0 { return false }"),
 	{"runtime/proc.go", "if pp.schedtick%61 == 0 &&", "if simulationKey == 0 && pp.schedtick%61 == 0 &&"},
 	// Virtual time passes while goroutines wait for a mutex. A mutex also measures its waits in virtual time.
 	after("runtime/runtime2.go", "var isIdleInSynctest = [len(waitReasonStrings)]bool{\n",
