@@ -72,14 +72,14 @@ func (hc *HandleCollector) check() {
 	jobs := make(map[*kernel.Job]bool)
 	var handles []*ownership.Object
 	for a := range hc.actors.Values() {
-		if a.State() == lifecycle.Alive && !a.Retained && kernel.DropsRefsLate(a.Job.Language) &&
-			reservesResources(a.Template) {
-			jobs[a.Job], handles = true, append(handles, a.Handle)
+		if a.State() == lifecycle.Alive && !a.Retained && reservesResources(a.Template) {
+			// A job of any language can pass a handle to a Go or TypeScript worker.
+			jobs[a.Job], handles = kernel.DropsRefsLate(a.Job.Language), append(handles, a.Handle)
 		}
 	}
-	kernel.CollectRequest{Awaited: handles, Also: func(s *kernel.Session) bool {
-		return jobs[s.Job] && (s.Worker == nil || kernel.DropsRefsLate(s.Worker.Language))
-	}}.Send(hc.Loop)
+	kernel.CollectRequest{
+		Awaited: handles, Also: func(s *kernel.Session) bool { return jobs[s.Job] }, ForHandles: true,
+	}.Send(hc.Loop)
 }
 
 // workWaits reports whether a task, an actor or a placement group is queued.

@@ -45,6 +45,8 @@ type Session struct {
 	dirty    bool        // frames were appended since the last flush
 	Held     *HeldFrames // frames that wait behind a commit barrier; nil while frames are sent at once
 
+	nextCollect int64 // until this time, no peer's request for handles is passed on to the session
+
 	Reconnects bool // the client is a driver that may have earlier and later sessions
 
 	Previous []byte // Hello.previous of such a driver; nil once that job is known to have no driver

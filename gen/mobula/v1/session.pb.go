@@ -6469,7 +6469,9 @@ type Collect struct {
 	// Between nodes: the packed ids of objects that the receiver holds, and whose release is awaited.
 	ObjectIds []byte `protobuf:"bytes,2,opt,name=object_ids,json=objectIds,proto3" json:"object_ids,omitempty"`
 	// Between nodes: how many nodes have passed the request on.
-	Hops          uint32 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`
+	Hops uint32 `protobuf:"varint,3,opt,name=hops,proto3" json:"hops,omitempty"`
+	// Between nodes: the request is for the handles of actors, so only Go and TypeScript clients are asked.
+	ForHandles    bool `protobuf:"varint,4,opt,name=for_handles,json=forHandles,proto3" json:"for_handles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6523,6 +6525,13 @@ func (x *Collect) GetHops() uint32 {
 		return x.Hops
 	}
 	return 0
+}
+
+func (x *Collect) GetForHandles() bool {
+	if x != nil {
+		return x.ForHandles
+	}
+	return false
 }
 
 // Execute gives a worker one task.
@@ -8177,13 +8186,15 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\n" +
 	"object_ids\x18\x01 \x01(\fR\tobjectIds\"'\n" +
 	"\vSegmentGone\x12\x18\n" +
-	"\asegment\x18\x01 \x01(\rR\asegment\"[\n" +
+	"\asegment\x18\x01 \x01(\rR\asegment\"|\n" +
 	"\aCollect\x12\x1d\n" +
 	"\n" +
 	"held_bytes\x18\x01 \x01(\x04R\theldBytes\x12\x1d\n" +
 	"\n" +
 	"object_ids\x18\x02 \x01(\fR\tobjectIds\x12\x12\n" +
-	"\x04hops\x18\x03 \x01(\rR\x04hops\"\xa8\x06\n" +
+	"\x04hops\x18\x03 \x01(\rR\x04hops\x12\x1f\n" +
+	"\vfor_handles\x18\x04 \x01(\bR\n" +
+	"forHandles\"\xa8\x06\n" +
 	"\aExecute\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x12\n" +
 	"\x04lane\x18\x02 \x01(\rR\x04lane\x12\x1a\n" +

@@ -250,7 +250,7 @@ func (rt *Table) OnCollect(s *kernel.Session, m *mobulav1.Collect) error {
 		return &wire.ProtocolError{Reason: err.Error()}
 	}
 	request := kernel.CollectRequest{
-		From: s, Hops: m.GetHops() + 1, HeldBytes: m.GetHeldBytes(),
+		From: s, Hops: m.GetHops() + 1, HeldBytes: m.GetHeldBytes(), ForHandles: m.GetForHandles(),
 		Also: func(client *kernel.Session) bool { return client.Job == s.Job && client.Link == nil },
 	}
 	for oid := range ids {

@@ -1201,14 +1201,16 @@ class SegmentGone(_message.Message):
     def __init__(self, segment: _Optional[int] = ...) -> None: ...
 
 class Collect(_message.Message):
-    __slots__ = ("held_bytes", "object_ids", "hops")
+    __slots__ = ("held_bytes", "object_ids", "hops", "for_handles")
     HELD_BYTES_FIELD_NUMBER: _ClassVar[int]
     OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
     HOPS_FIELD_NUMBER: _ClassVar[int]
+    FOR_HANDLES_FIELD_NUMBER: _ClassVar[int]
     held_bytes: int
     object_ids: bytes
     hops: int
-    def __init__(self, held_bytes: _Optional[int] = ..., object_ids: _Optional[bytes] = ..., hops: _Optional[int] = ...) -> None: ...
+    for_handles: bool
+    def __init__(self, held_bytes: _Optional[int] = ..., object_ids: _Optional[bytes] = ..., hops: _Optional[int] = ..., for_handles: bool = ...) -> None: ...
 
 class Execute(_message.Message):
     __slots__ = ("handle", "lane", "template", "task_id", "attempt", "args", "resolved", "actor_id", "incarnation", "timeout_ns", "traceparent", "tracestate", "resources", "gpus", "keywords", "may_run_again", "queued_ns", "checkpoint", "needs_permit", "report_start", "name", "baggage", "sent_unix_ns")
