@@ -8,7 +8,8 @@ import contextvars
 import functools
 import inspect
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field, replace
 from typing import Any, overload
 
@@ -201,7 +202,11 @@ class _Batcher:
             caller.give(_END)
 
     def _share(self, results: Any, callers: list[_Caller]) -> None:
-        count = len(results) if hasattr(results, "__len__") else f"a {type(results).__name__}"
+        # A loop over a dict or a table gives its keys or its columns, and a set has no order.
+        is_sequence = hasattr(results, "__len__") and not (
+            isinstance(results, Mapping | AbstractSet) or hasattr(results, "columns")
+        )
+        count = len(results) if is_sequence else f"a {type(results).__name__}"
         if count != len(callers):
             raise RayServeException(
                 f"{self._function.__name__} must give a list of {len(callers)} results for its batch, and gave {count}"

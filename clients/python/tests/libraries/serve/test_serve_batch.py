@@ -2,6 +2,7 @@
 
 import asyncio
 
+import pandas as pd
 import pytest
 
 from mobula import serve
@@ -44,6 +45,16 @@ async def test_an_error_is_that_of_its_batch_only():
     assert [type(result).__name__ for result in results] == ["ZeroDivisionError"] * 2 + ["RayServeException"] * 2 + [
         "float"
     ]
+
+
+@pytest.mark.parametrize("kind", [dict, set, pd.DataFrame])
+async def test_keys_and_columns_are_not_taken_for_results(kind):
+    @serve.batch(max_batch_size=2, batch_wait_timeout_s=NEVER)
+    async def classify(xs):
+        return kind({"label": xs, "score": xs})
+
+    for result in await asyncio.gather(classify(1), classify(2), return_exceptions=True):
+        assert f"must give a list of 2 results for its batch, and gave a {kind.__name__}" in str(result)
 
 
 async def test_a_cancelled_call_is_left_out():
