@@ -34,12 +34,12 @@ def get(object_refs: ListOf[ObjectRef[T]], *, timeout: float | None = None) -> l
 def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bool = False) -> Any:
     """Returns the value of a ref, or the values of a list of refs in the same order.
 
-    Arrays are read-only views of shared memory. In a coroutine, write ``await ref`` instead.
+    Contiguous arrays are read-only views of shared memory. In a coroutine, write ``await ref`` instead.
 
     Args:
         object_refs: a ref, or a list of refs.
-        timeout: the most seconds to wait. By default, there is no limit. A timeout of 0 does not wait. A remote driver
-            then still downloads a value that is ready, however long that takes.
+        timeout: the most seconds to wait. By default, and with -1, there is no limit. A timeout of 0 does not wait. A
+            remote driver then still downloads a value that is ready, however long that takes.
 
     Raises:
         GetTimeoutError: the timeout has passed. The tasks keep running.
@@ -58,6 +58,8 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
         >>> mobula.get([square.remote(x) for x in range(4)], timeout=60)
         [0, 1, 4, 9]
     """
+    if timeout == -1:
+        timeout = None
     try:
         if isinstance(object_refs, ObjectRef):
             s = object_refs._session
