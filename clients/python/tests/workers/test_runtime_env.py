@@ -98,6 +98,8 @@ def test_runtime_env_classes() -> None:
         RuntimeEnv(conda="x", pip=["y"])
     with pytest.warns(UserWarning, match="unknown entries"):
         assert RuntimeEnvConfig.parse_and_validate_runtime_env_config({"x": 1})["setup_timeout_seconds"] == 600
+    with pytest.warns(UserWarning, match="Did you mean 'working_dir'"):
+        assert RuntimeEnv(workdir=".") == {"workdir": "."}
     import mobula.ray.runtime_env as rays
 
     assert rays.RuntimeEnv is RuntimeEnv

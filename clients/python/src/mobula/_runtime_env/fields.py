@@ -289,10 +289,24 @@ _CHECKS = {
 }
 
 
+def _warn_if_misspelt(name: str) -> None:
+    """Warns of a name that resembles a known one. Other names are left to plugins, which a node may have."""
+    import difflib
+    import warnings
+
+    if similar := difflib.get_close_matches(str(name), FIELDS, n=1, cutoff=0.75):
+        warnings.warn(
+            f"runtime_env[{name!r}] has no effect, unless a plugin applies it. Did you mean {similar[0]!r}?",
+            stacklevel=2,
+        )
+
+
 def field(name: str, value: Any) -> Any:
     """Checks one field and returns it in its normal form; None when it says nothing."""
     if value is None:
         return None
+    if name not in FIELDS:
+        _warn_if_misspelt(name)
     check = _CHECKS.get(name)
     return check(value) if check is not None else value
 
