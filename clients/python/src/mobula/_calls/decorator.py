@@ -123,12 +123,14 @@ def remote(*args: Any, **options: Any) -> Any:
         namespace (str): the namespace of the actor's name. The default is the job's namespace.
         get_if_exists (bool): whether ``.remote`` returns the existing actor of that name, instead of raising
             ValueError. The default is False.
-        replace (bool): whether the existing actor of that name continues with this class, from its last checkpoint. The
-            default is False.
-        durable (bool): whether a call is answered only after its checkpoint is committed. The default is False.
+        replace (bool): whether the existing actor of that name continues with this class, from its last checkpoint. It
+            needs ``name``, ``lifetime="detached"`` and ``max_restarts``. The default is False.
+        durable (bool): whether a call is answered only after its checkpoint is committed. It needs ``max_restarts=-1``
+            and a class that saves checkpoints. The default is False.
 
     Raises:
-        TypeError: the argument is neither a function nor a class, or an option has the wrong type.
+        AssertionError: the call has neither a function, a class nor an option, as in ``@remote()``.
+        TypeError: an option has the wrong type.
         ValueError: an option is unknown, or its value is invalid.
 
     Examples:

@@ -107,8 +107,8 @@ def init(
         address: the address of a running node, as ``mobula up`` prints it, or its directory. The ``"host:port"`` of a
             cluster's head joins this machine's node of that cluster. ``"auto"`` joins the node of the only cluster on
             this machine, or else the node that another program's ``init`` has started. ``"local"`` starts a new node.
-            The default is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``mobula up`` or ``ray start`` has
-            started, and otherwise a new node.
+            The default is MOBULA_ADDRESS, then RAY_ADDRESS, then a node that ``ray start``, or ``mobula up`` without
+            ``--dir``, has started, and otherwise a new node.
             ``"mobula://host"``, ``"mobulas://host"`` (TLS) and ``"ray://host:10001"`` connect to a cluster from a
             machine that is not a node. Several nodes of one cluster are given as a list or with commas. The program
             uses the first one that answers.
