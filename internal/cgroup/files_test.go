@@ -3,6 +3,7 @@ package cgroup
 import (
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,7 +30,10 @@ func TestANewNodeWaitsOnlyForTheDirectoryOfADeadNode(t *testing.T) {
 			}
 			t.Cleanup(func() { _ = held.Close() })
 			if !c.locked {
-				_ = held.Close()
+				// Close would not release the lock while another test starts a process, which has a copy of the file.
+				if err := syscall.Flock(int(held.Fd()), syscall.LOCK_UN); err != nil {
+					t.Fatal(err)
+				}
 			}
 			if c.removed {
 				time.AfterFunc(time.Second, func() { _ = os.Remove(dir) })
