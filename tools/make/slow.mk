@@ -30,11 +30,13 @@ SHORT_CORE := -m '$(LIGHT)' $(CORE_ONLY)
 
 LONG_integration := -E '/mobula/tests/integration'
 LONG_servers := -E '/mobula/(tests/servers|controlplane|cmd)'
-LONG_other := -vE '/mobula/(tests/integration|tests/servers|controlplane|cmd)'
+LONG_node := -E '/mobula/nodemanager'
+LONG_clients := -E '/mobula/(clients|codegen|examples|tests/languages)'
+LONG_other := -vE '/mobula/(tests/(integration|servers|languages)|controlplane|cmd|nodemanager|clients|codegen|examples)'
 
 # The quick stages run the tests of a single node on an embedded node. These stages add the cluster's components to it.
 go-long-%: export MOBULA_TEST_WITH_CLUSTER = 1
-go-long-%: $(GO_TEST_NEEDS) ## Run the quick and the long Go tests under the race detector. % is integration, servers or other.
+go-long-%: $(GO_TEST_NEEDS) ## Run the quick and the long Go tests under the race detector. % is integration, servers, node, clients or other.
 	@$(GO_LONG_TEST) -race $$(go list $(PKG) | grep $(or $(LONG_$*),$(error there is no target $@)))
 
 .PHONY: many-jobs
