@@ -20,6 +20,12 @@ NOT_REMOTE = {
         "drivers/test_first_program.py::test_a_programs_own_node_has_the_version_of_its_binary",
         "cluster/test_other_nodes.py", "cluster/test_reclaiming.py", "workers/test_runtime_env_conda.py",
         "cluster/test_cluster_sharing.py", "drivers/test_redeploy.py", "cluster/test_orphans.py",
+        "workers/test_gpu_usage.py",
+        "workers/test_memory_limit.py::test_a_task_over_its_limit_fails_with_its_peak_and_its_limit",
+        "workers/test_memory_limit.py::test_a_leaking_actor_shows_its_peak_and_dies_alone",
+    ],
+    "It tests the entrypoint of a submission, which runs on a node and hands its archives to that node.": [
+        "workers/test_runtime_env_identity.py::test_all_nodes_run_the_archive_of_a_submissions_entrypoint",
     ],
     "They test the options of a node that init starts, which a remote driver refuses.": [
         "drivers/test_dashboard_options.py", "observability/test_metrics_port.py",
