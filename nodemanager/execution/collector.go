@@ -21,7 +21,7 @@ const (
 
 // HandleCollector frees the resources of actors that a Go or TypeScript program has dropped. Such a program releases a
 // handle only when its garbage collector runs, and an idle program may not collect for minutes. So while work waits,
-// the node asks the programs whose actors hold resources to collect.
+// the node asks the Go and TypeScript processes that may hold the handles of such actors to collect.
 //
 // Only the goroutine of Run uses the fields that are not components.
 type HandleCollector struct {
