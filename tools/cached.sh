@@ -21,6 +21,8 @@ if [[ ! -e $prefix/.complete ]]; then
   echo "==> install $name (once)"
   rm -rf "$prefix"
   mkdir "$prefix"
+  # An installer can exit with 0 after Ctrl-C, and the shell would then mark its incomplete directory as complete.
+  trap 'exit 130' INT
   PREFIX=$prefix bash -euo pipefail -c "$command" 9>&-
 fi
 touch "$prefix/.complete"

@@ -222,6 +222,22 @@ def test_a_tool_is_installed_once_for_each_pin_and_again_after_a_failure():
     assert [install("1", "broken"), install("1", "a"), install("2", "b"), install("1", "c")] == [None, "a", "b", "a"]
 
 
+def test_an_interrupted_installation_is_repeated_although_the_installer_reports_success():
+    command = """trap "exit 0" INT; test -e resumed || kill -INT 0; touch "$PREFIX/tool" """
+
+    def install():
+        # A shell cannot handle a signal that was ignored when it started, as it is in a background job.
+        return subprocess.run(
+            [ROOT / "tools/cached.sh", "tool", "1", command],
+            start_new_session=True,
+            preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL),
+        ).returncode
+
+    interrupted = install()
+    Path("resumed").touch()
+    assert (interrupted, install(), Path(".bin/tool").exists()) == (130, 0, True)
+
+
 def test_the_projects_stages_cover_every_suite_of_the_makefile():
     stages = plan.select(ROOT / ".ci/stages.toml", ["ci", "slow", "online"])
     text = "".join((ROOT / f"tools/make/{name}.mk").read_text() for name in ("lint", "test", "slow"))
