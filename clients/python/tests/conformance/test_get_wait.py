@@ -50,14 +50,9 @@ def test_get_with_timeout_zero_of_what_is_there():
     assert ray.get(ref, timeout=0) == 1
 
 
-def test_get_with_a_negative_timeout_waits_without_end():
-    @ray.remote
-    def late():
-        time.sleep(0.2)
-        return 1
-
-    assert ray.get(late.remote(), timeout=-1) == 1
-    assert ray.get([late.remote(), ray.put(2)], timeout=-1) == [1, 2]
+def test_get_with_a_negative_timeout_waits_without_end(sleep):
+    assert ray.get(sleep.remote(0.2, 1), timeout=-1) == 1
+    assert ray.get([sleep.remote(0.2, 1), ray.put(2)], timeout=-1) == [1, 2]
 
 
 def test_get_raises_the_first_failure_without_waiting_for_the_rest(sleep):
