@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import difflib
 import enum
+import functools
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -157,11 +158,29 @@ _HINTS = {"DataContext": {**LOGGING_HINTS, **ENGINE_HINTS, **UNREAD_HINTS}, "Exe
 
 
 def takes_settings(owner: str) -> Callable[[_Class], _Class]:
-    """Returns a decorator that lets a constructor take the settings that only Ray has."""
-    return ray_keywords(
+    """Returns a decorator that lets a constructor take the settings that only Ray has.
+
+    The constructor assigns each hint to its attribute, so both ways of setting it give the same warnings.
+    """
+    accept = ray_keywords(
         hints=" ".join(_HINTS[owner]),
         refused={name: next(iter(allowed), None) for name, allowed in FIXED_SETTINGS[owner].items()},
     )
+
+    def decorate(cls: Any) -> Any:
+        construct = accept(cls).__init__
+
+        @functools.wraps(construct)
+        def construct_with_hints(self: Settings, *args: Any, **kwargs: Any) -> None:
+            construct(self, *args, **kwargs)
+            for name, value in kwargs.items():
+                if name in _HINTS[owner]:
+                    setattr(self, name, value)
+
+        cls.__init__ = construct_with_hints
+        return cls
+
+    return decorate
 
 
 class Settings:

@@ -46,6 +46,14 @@ def test_turning_off_the_casting_of_tensors_gives_a_warning(caplog):
     assert "DataContext.enable_tensor_extension_casting = False has no effect" in caplog.text
 
 
+def test_a_keyword_of_the_constructor_acts_like_an_assignment(caplog):
+    options = data.ExecutionOptions(locality_with_output=True)
+    context = data.DataContext(use_polars=True, execution_options=options)
+    assert context.use_polars and context.execution_options.locality_with_output and not caplog.records
+    data.DataContext(enable_tensor_extension_casting=False)
+    assert "DataContext.enable_tensor_extension_casting = False has no effect" in caplog.text
+
+
 def test_a_refused_setting_cannot_be_changed_in_place():
     with pytest.raises(AttributeError, match=r"write_file_retry_on_errors.*--libraries=ray"):
         data.DataContext().write_file_retry_on_errors.append("timeout")
