@@ -237,7 +237,9 @@ function strategy(scheduling: NonNullable<ResourceOptions["scheduling"]>) {
     } as const;
   }
   const { nodeId, soft = false } = scheduling;
-  return { case: "nodeAffinity", value: { nodeId: idBytes(nodeId, "a node"), soft } } as const;
+  const value = { nodeId: idBytes(nodeId, "a node"), soft };
+  warnOfUnknown("scheduling with a nodeId", scheduling, ["nodeId", "soft"]);
+  return { case: "nodeAffinity", value } as const;
 }
 
 /** Decodes the hexadecimal id of `what`, such as "a node". */
@@ -250,6 +252,17 @@ export function idBytes(id: string, what: string): Uint8Array {
 export function refuseUnknown<O extends object>(given: O, names: readonly (keyof O)[]): void {
   const unknown = Object.keys(given).find((name) => !names.includes(name as keyof O));
   if (unknown) throw invalid(`there is no option ${unknown}`);
+}
+
+/**
+ * Warns if an object has options that are not among the names. `owner` is the function or the option that received it.
+ * This is for owners that released programs may already call in that way. A new function uses `refuseUnknown`.
+ */
+export function warnOfUnknown<O extends object>(owner: string, given: O, names: readonly (keyof O)[]): void {
+  for (const name of Object.keys(given ?? {}) as (keyof O & string)[]) {
+    if (!names.includes(name) && given[name] !== undefined)
+      warnOnce(`${owner} has no option ${name}: its options are ${names.join(", ")}`);
+  }
 }
 
 /** Returns the error for a request that is refused before it is sent. */

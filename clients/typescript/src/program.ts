@@ -28,7 +28,7 @@ import {
   startNode,
 } from "./node.js";
 import { unappliedOption } from "./numbers.js";
-import { invalid } from "./options.js";
+import { invalid, warnOfUnknown } from "./options.js";
 import { jobPriority } from "./priority.js";
 import { type Project, readProject, readWorkingDirectory, sendProject } from "./project.js";
 import { currentSession, getValue, type Held, heldBy, packFor, Ref, use } from "./refs.js";
@@ -350,6 +350,7 @@ export async function shutdownIfConnectedTo(nodeIds: readonly string[]): Promise
 
 /** Stores a value as an object that several calls can share. It waits while the node has no room. */
 export async function put<T>(value: T, options: WaitOptions = {}): Promise<Ref<T>> {
+  warnOfUnknown("put", options, ["signal", "timeoutMs"]);
   const s = session();
   const { packed, uses } = packFor(s, value);
   return new Ref({ session: s, entry: await s.put(packed, uses, options) });
@@ -365,6 +366,7 @@ export function get<T extends readonly Ref<unknown>[]>(
   options?: WaitOptions,
 ): Promise<{ -readonly [I in keyof T]: T[I] extends Ref<infer V> ? V : never }>;
 export async function get(refs: Ref<unknown> | readonly Ref<unknown>[], options: WaitOptions = {}): Promise<unknown> {
+  warnOfUnknown("get", options, ["signal", "timeoutMs"]);
   if (!Array.isArray(refs)) return getValue(heldBy(refs), options, found);
   const held = refs.map(heldBy);
   for (const { session, entry } of held) session.ask(entry, "value");
@@ -380,8 +382,10 @@ export async function get(refs: Ref<unknown> | readonly Ref<unknown>[], options:
  */
 export async function wait<R extends Ref<unknown>>(
   refs: readonly R[],
-  { count = 1, signal, timeoutMs }: WaitOptions & { readonly count?: number } = {},
+  options: WaitOptions & { readonly count?: number } = {},
 ): Promise<{ ready: R[]; rest: R[] }> {
+  warnOfUnknown("wait", options, ["count", "signal", "timeoutMs"]);
+  const { count = 1, signal, timeoutMs } = options;
   if (!(Number.isInteger(count) && count >= 1 && count <= refs.length))
     throw new RangeError(`count is ${count}, and there are ${refs.length} refs`);
   const held = refs.map(heldBy);
@@ -412,13 +416,20 @@ export async function wait<R extends Ref<unknown>>(
  * Cancels the task that produces a result, unless it is done. `force` kills its process. `recursive` also cancels the
  * tasks that it has submitted.
  */
-export function cancel(ref: Ref<unknown> | Stream<unknown>, { force = false, recursive = false } = {}): void {
+export function cancel(
+  ref: Ref<unknown> | Stream<unknown>,
+  options: { force?: boolean | undefined; recursive?: boolean | undefined } = {},
+): void {
+  warnOfUnknown("cancel", options, ["force", "recursive"]);
+  const { force = false, recursive = false } = options;
   const { session, entry } = heldBy(ref);
   session.cancel(entry, force, recursive);
 }
 
 /** Kills an actor immediately. With `restart`, the actor is restarted if it has restarts left. */
-export function kill(actor: Actor<unknown>, { restart = false } = {}): void {
+export function kill(actor: Actor<unknown>, options: { restart?: boolean | undefined } = {}): void {
+  warnOfUnknown("kill", options, ["restart"]);
+  const { restart = false } = options;
   const held = heldBy(actor);
   const session = currentSession(held);
   if (connectionState() === "reconnecting") session.admit(); // throws, because the actor may be running
@@ -431,10 +442,12 @@ export function kill(actor: Actor<unknown>, { restart = false } = {}): void {
  */
 export async function getActor<C>(
   name: string,
-  { namespace = "", ...options }: WaitOptions & { readonly namespace?: string } = {},
+  options: WaitOptions & { readonly namespace?: string } = {},
 ): Promise<Actor<C>> {
+  warnOfUnknown("getActor", options, ["namespace", "signal", "timeoutMs"]);
+  const { namespace = "", ...limits } = options;
   const s = session();
-  const { actor } = await s.query({ case: "getActor", value: { name, namespace } }, options);
+  const { actor } = await s.query({ case: "getActor", value: { name, namespace } }, limits);
   if (!actor) throw new MobulaError("NOT_FOUND", `there is no actor ${name}`);
   const id = new Uint8Array(20);
   id.set(actor.actorId);
@@ -448,6 +461,7 @@ export async function getActor<C>(
  * continuously must await `drain` from time to time.
  */
 export function drain(options: WaitOptions = {}): Promise<void> {
+  warnOfUnknown("drain", options, ["signal", "timeoutMs"]);
   return session().drain(options);
 }
 

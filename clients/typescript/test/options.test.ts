@@ -131,3 +131,34 @@ test("a task over its memory limit fails with its peak and its limit", async () 
   const task = (await mobula.listTasks({ state: "failed" })).find(({ error }) => error.includes("memory limit"));
   assert.ok((task?.peakMemory ?? 0) >= memoryLimit, JSON.stringify(task));
 });
+
+test("a function that accepts an unknown option warns of it once", async (t) => {
+  const warn = t.mock.method(process, "emitWarning", () => {});
+  const unknown: object = { timeout: 1, timeoutMs: undefined, unset: undefined };
+  const actor = remote.Probe.options({ name: "probe" }).remote();
+  const ref = await mobula.put(3, unknown);
+  assert.equal(await mobula.get(ref, unknown), 3);
+  assert.deepEqual(await mobula.get([ref], unknown), [3]);
+  assert.deepEqual(await mobula.wait([ref], unknown), { ready: [ref], rest: [] });
+  await mobula.drain(unknown);
+  mobula.cancel(remote.square.remote(3), unknown);
+  mobula.kill(await mobula.getActor("probe", unknown), unknown);
+  mobula.kill(actor, { restart: false });
+  await assert.rejects(mobula.replay(join(directory, "missing"), unknown));
+  const pinned = remote.square.options({ scheduling: { nodeId: cluster.nodeId, ...unknown } });
+  assert.equal(await pinned.call(3), 9);
+  assert.deepEqual(
+    warn.mock.calls.map((call) => call.arguments[0]),
+    [
+      "put has no option timeout: its options are signal, timeoutMs",
+      "get has no option timeout: its options are signal, timeoutMs",
+      "wait has no option timeout: its options are count, signal, timeoutMs",
+      "drain has no option timeout: its options are signal, timeoutMs",
+      "cancel has no option timeout: its options are force, recursive",
+      "getActor has no option timeout: its options are namespace, signal, timeoutMs",
+      "kill has no option timeout: its options are restart",
+      "replay has no option timeout: its options are function, setup",
+      "scheduling with a nodeId has no option timeout: its options are nodeId, soft",
+    ],
+  );
+});

@@ -5,7 +5,7 @@ import type { AnyFunction } from "../calls.js";
 import { MobulaError } from "../errors.js";
 import { programFile } from "../launch.js";
 import { lookUp } from "../modules.js";
-import { invalid } from "../options.js";
+import { invalid, warnOfUnknown } from "../options.js";
 import { requireFrom } from "../package-files.js";
 import { ConfiguredSetup, checkSetup } from "../setup.js";
 import { noteReplay, type Running, runWithin } from "../task.js";
@@ -36,6 +36,7 @@ let finder: Finder | undefined;
  * damaged or the function has other parameters, it rejects with INVALID_ARGUMENT.
  */
 export async function replay(path: string | URL, options: ReplayOptions = {}): Promise<unknown> {
+  warnOfUnknown("replay", options, ["function", "setup"]);
   checkSetup(options.setup);
   const saved = readTask(path);
   const { language, function: name, signature } = saved;
