@@ -297,10 +297,11 @@ def test_a_read_of_2000_listed_objects_starts_within_five_seconds(bucket, layout
     keys = list(map(layout.format, range(2000)))
     at_once(lambda key: bucket.put(key, file.getvalue()), keys)
     data.read_parquet(bucket.path(keys[0])).take(1)  # This starts a worker, which imports Arrow.
-    for read in data.read_binary_files, data.read_parquet:
+    # A run over all columns of Parquet files must fetch every footer first.
+    for read, options in (data.read_binary_files, {}), (data.read_parquet, {"columns": ["id"]}):
         bucket.proxy.configure(delay_s=0.03)
         began = time.monotonic()
-        rows = read([bucket.path(key) for key in keys])
+        rows = read([bucket.path(key) for key in keys], **options)
         requests = bucket.proxy.requests()
         assert len(rows.take(1)) == 1
         seconds = time.monotonic() - began
