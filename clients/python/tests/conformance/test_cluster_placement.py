@@ -256,8 +256,12 @@ def test_spread_tasks_run_at_all_nodes(tmp_path):
     assert len(set(ray.get([meet.remote(i) for i in range(6)], timeout=60))) == 3
 
 
-def test_spread_actors_live_at_all_nodes():
-    actors = [Member.options(num_cpus=0, scheduling_strategy="SPREAD").remote() for _ in range(6)]
+@pytest.mark.parametrize(
+    "cpus",
+    [0.1, pytest.param(0, marks=pytest.mark.mobula_only("Ray puts an actor without resources on a random node"))],
+)
+def test_spread_actors_live_at_all_nodes(cpus):
+    actors = [Member.options(num_cpus=cpus, scheduling_strategy="SPREAD").remote() for _ in range(6)]
     assert len(set(ray.get([actor.node.remote() for actor in actors], timeout=60))) == 3
 
 
