@@ -1,5 +1,5 @@
 """Data-Juicer: a mapper and a filter with RayExecutor."""
-# requires: py-data-juicer==1.6.1 ray[data,default]
+# requires: py-data-juicer==1.6.1 ray[data,default] jsonargparse<5
 
 import json
 import sys
