@@ -16,7 +16,10 @@ func publicPackages(t *testing.T, m *module.Module, flags ...string) map[string]
 	t.Helper()
 	packages := make(map[string][]string)
 	list := slices.Concat([]string{"list", "-f", `{{.ImportPath}} {{join .Deps " "}}`}, flags)
-	for line := range strings.Lines(m.Go(t, append(list, module.Path+"/clients/go/...")...)) {
+	// The repository expands the pattern. In the user's module, Go would load the whole module graph for it, and the
+	// module cache may lack the modules that only other systems need.
+	names := strings.Fields(m.Go(t, "-C", m.Repository, "list", "-mod=readonly", "./clients/go/..."))
+	for line := range strings.Lines(m.Go(t, append(list, names...)...)) {
 		if paths := strings.Fields(line); !strings.Contains(paths[0], "/internal/") {
 			packages[paths[0]] = paths[1:]
 		}
