@@ -144,7 +144,7 @@ test("a function that accepts an unknown option warns of it once", async (t) => 
   mobula.cancel(remote.square.remote(3), unknown);
   mobula.kill(await mobula.getActor("probe", unknown), unknown);
   mobula.kill(actor, { restart: false });
-  await assert.rejects(mobula.replay(join(directory, "missing"), unknown));
+  await assert.rejects(mobula.replay(join(directory, "missing"), unknown), /missing/);
   const pinned = remote.square.options({ scheduling: { nodeId: cluster.nodeId, ...unknown } });
   assert.equal(await pinned.call(3), 9);
   assert.deepEqual(
