@@ -89,6 +89,7 @@ func (s *server) reportTo(ctx context.Context, out *json.Encoder, withTraffic bo
 	if withTraffic {
 		trafficDue = time.Tick(trafficInterval)
 	}
+	var acknowledged acknowledger
 	last := report{Loads: map[string][2]float64{}}
 	for {
 		r := report{Held: []string{}, Loads: last.Loads}
@@ -104,10 +105,12 @@ func (s *server) reportTo(ctx context.Context, out *json.Encoder, withTraffic bo
 			r.Loads = s.takeLoads()
 		}
 		s.mu.Lock()
-		r.Serial = s.serial
+		connecting := false
 		for _, d := range s.deployments {
 			r.Held = append(r.Held, d.pool.Held()...)
+			connecting = connecting || d.pool.Status().Starting > 0
 		}
+		r.Serial = acknowledged.next(time.Now(), s.serial, connecting)
 		s.mu.Unlock()
 		slices.Sort(r.Held)
 		if r.Serial == 0 || reflect.DeepEqual(r, last) {
