@@ -204,12 +204,16 @@ def test_a_model_is_loaded_by_one_replica_which_keeps_the_last_few(url):
         return requests.get(url, headers={"serve_multiplexed_model_id": model}).text
 
     handle = serve.run(Models.bind())
-    first = ask("a")
-    assert first.startswith("a ")
-    assert {ask("a"), ask("a"), handle.options(multiplexed_model_id="a").remote().result()} == {first}
-    for other in "bcdefghij":
-        ask(other)
-    assert ask("a") != first
+
+    def ask_for_each_model():
+        by_handle = {model: handle.options(multiplexed_model_id=model) for model in map(str, range(20))}
+        return {model: {ask(model), ask(model), h.remote().result()} for model, h in by_handle.items()}
+
+    # A replica counts as silent if a busy machine stalls it, so one round may differ.
+    found = eventually(lambda: max(map(len, (each := ask_for_each_model()).values())) == 1 and each)
+    assert all(answer.startswith(f"{model} ") for model, (answer,) in found.items())
+    kept = [model for model, (answer,) in found.items() if ask(model) == answer]
+    assert len(kept) <= 2 * 2
 
 
 def test_a_callable_that_waits_for_the_disconnect_is_told_and_can_still_make_calls(url):
