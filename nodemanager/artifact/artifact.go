@@ -67,6 +67,7 @@ type Cache struct {
 	connect  func(id.Node, string) Peer
 	log      *slog.Logger
 	programs programCache
+	hashes   hashCache
 	archiver Archiver
 	archives archiveCache
 

@@ -84,7 +84,7 @@ func (c *Cache) fetchProgram(
 }
 
 // HashProgram returns the SHA-256 hash of an executable file.
-func HashProgram(path string) ([]byte, error) {
+func (c *Cache) HashProgram(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
@@ -96,9 +96,17 @@ func HashProgram(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := sha256.New()
-	_, err = io.Copy(h, f)
-	return h.Sum(nil), errors.Join(err, f.Close())
+	hash, err := c.HashOpenProgram(f)
+	return hash, errors.Join(err, f.Close())
+}
+
+// HashOpenProgram returns the SHA-256 hash of an open file. It leaves the file's offset as it is.
+func (c *Cache) HashOpenProgram(f *os.File) ([]byte, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	return c.hashes.hash(info, f)
 }
 
 // SameArchitecture reports whether a program is built for the same processor as the program at a path. It is also true

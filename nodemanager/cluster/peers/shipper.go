@@ -80,7 +80,7 @@ func (sp *Shipper) offer(j *kernel.Job, q *mobulav1.OfferCode) (hash string, err
 		snapshot, err = sp.artifacts.TakeSnapshot(q.GetPath())
 		hash = filepath.Base(snapshot)
 	} else {
-		digest, err = artifact.HashProgram(q.GetPath())
+		digest, err = sp.artifacts.HashProgram(q.GetPath())
 		hash = hex.EncodeToString(digest)
 	}
 	sp.Loop.Locked(func() {
@@ -133,7 +133,7 @@ func (sp *Shipper) Fetch(j *kernel.Job, environment, program, directory string) 
 // same content at that path, nothing is downloaded. If the driver's node cannot offer the program, or has a build for
 // another processor, this node's own file is used.
 func (sp *Shipper) fetchProgram(j *kernel.Job, path string) error {
-	own, ownErr := artifact.HashProgram(path)
+	own, ownErr := sp.artifacts.HashProgram(path)
 	hash, err := sp.hashOf(j, &mobulav1.OfferCode{Path: path})
 	if ownErr == nil && (err != nil || hash == hex.EncodeToString(own)) {
 		return nil //nolint:nilerr // this node's own file is used
