@@ -10,9 +10,9 @@ SEED ?= 1
 SEEDS ?= 500
 # The first seed and the number of seeds of `make random-types`.
 TYPE_SEED ?= 2
-TYPE_SEEDS ?= 20
+TYPE_SEEDS ?= 10
 # The number of seeds with which it compares remote calls of Go with local calls.
-LOCAL_SEEDS ?= 200
+LOCAL_SEEDS ?= 100
 # The first seed and the number of seeds of `make random-programs`, and further flags, such as --clusters 2 or --without partition.
 PROGRAM_SEED ?= 1
 PROGRAM_SEEDS ?= 100
@@ -49,9 +49,11 @@ simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults, f
 	  -seed $$(($(SEED) + ($(SHARD) - 1) * $(SEEDS))) -seeds $(SEEDS)
 
 .PHONY: random-types
-random-types: $(GO_TEST_NEEDS) ## Send random types between the languages, with TYPE_SEEDS seeds from TYPE_SEED on.
-	@$(GO_LONG_TEST) -timeout 0 -run TestTheDeclaredTypeArrives ./tests/languages -seed $(TYPE_SEED) -seeds $(TYPE_SEEDS)
-	@$(GO_LONG_TEST) -timeout 0 -run TestARemoteCallEqualsTheLocalCall ./tests/languages -seed $(TYPE_SEED) -local-seeds $(LOCAL_SEEDS)
+random-types: $(GO_TEST_NEEDS) ## Send random types between the languages, with TYPE_SEEDS seeds from TYPE_SEED on. Each further SHARD has the next seeds.
+	@$(GO_LONG_TEST) -timeout 0 -run TestTheDeclaredTypeArrives ./tests/languages \
+	  -seed $$(($(TYPE_SEED) + ($(SHARD) - 1) * $(TYPE_SEEDS))) -seeds $(TYPE_SEEDS)
+	@$(GO_LONG_TEST) -timeout 0 -run TestARemoteCallEqualsTheLocalCall ./tests/languages \
+	  -seed $$(($(TYPE_SEED) + ($(SHARD) - 1) * $(LOCAL_SEEDS))) -local-seeds $(LOCAL_SEEDS)
 
 .PHONY: library-types
 library-types: $(GO_TEST_NEEDS) ## Send the types of Kubernetes, gonum and decimal.js between the languages. It downloads them.

@@ -100,7 +100,7 @@ def test_every_rule_names_a_stage_and_existing_paths(rules, tracked):
         ("controlplane/replica", ["simulation-1"]),
         ("tests/deploy", ["deploy-test"]),
         ("tests/integration", ["remote-test-go"]),
-        ("tests/languages", ["random-types", "library-types", "collector-test"]),
+        ("tests/languages", ["random-types-1", "library-types", "collector-test"]),
         ("tests/manyjobs", ["many-jobs"]),
         ("tests/simulator", [f"cluster-simulation-{name}" for name in ("test", "durable", "reverts", "long")]),
     ],
