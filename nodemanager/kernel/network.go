@@ -33,6 +33,9 @@ const SuspectsMax = 30
 
 // DialPeer connects to another node, and tells peers.Prober of a failure. It is called without the lock.
 func DialPeer(ctx context.Context, sh *Shared, node id.Node, address, protocol string) (net.Conn, error) {
+	if sh.Config.Network == nil {
+		return nil, errors.New("this node is not in a cluster, so it cannot connect to other nodes")
+	}
 	if LeaseIsOver(sh) {
 		return nil, ErrLeaseOver
 	}
