@@ -33,7 +33,13 @@ func TestAPlanIsAcknowledgedWhenItsReplicasAreFoundOrAfterALimit(t *testing.T) {
 		}
 		s := &server{proxy: p, news: make(chan struct{}, 1), deployments: map[string]*deployment{}}
 		var reported reportedSerial
-		go func() { _ = s.reportTo(t.Context(), json.NewEncoder(&reported), false) }()
+		ended := make(chan error, 1)
+		go func() { ended <- s.reportTo(t.Context(), json.NewEncoder(&reported), false) }()
+		t.Cleanup(func() {
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		})
 
 		found := map[string]chan struct{}{"fast": make(chan struct{}), "slow": make(chan struct{}), "missing": nil}
 		close(found["fast"])
