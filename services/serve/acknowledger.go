@@ -3,7 +3,7 @@ package serve
 import "time"
 
 // connectWait is how long the acknowledgement of a plan waits for the proxy to find the plan's replicas.
-const connectWait = 2 * time.Second
+const connectWait = 2 * time.Second // limits.md: serveConnect
 
 // acknowledger decides which plan the proxy reports as applied.
 //
