@@ -3,17 +3,15 @@ package artifact
 import (
 	"bytes"
 	"crypto/sha256"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 )
 
 // writeWithFixedTime writes a file in place, and gives it the same time of modification at each call.
-func writeWithFixedTime(t *testing.T, path, content string) fs.FileInfo {
+func writeWithFixedTime(t *testing.T, path, content string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(content), 0o700); err != nil {
 		t.Fatal(err)
@@ -21,11 +19,6 @@ func writeWithFixedTime(t *testing.T, path, content string) fs.FileInfo {
 	if err := os.Chtimes(path, time.Time{}, time.Unix(1, 0)); err != nil {
 		t.Fatal(err)
 	}
-	info, err := os.Stat(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return info
 }
 
 func TestAProgramThatChangesInPlaceGetsANewHash(t *testing.T) {
@@ -42,12 +35,12 @@ func TestAProgramThatChangesInPlaceGetsANewHash(t *testing.T) {
 
 func TestOnlyTheLastFilesAreNotHashedAgain(t *testing.T) {
 	t.Parallel()
-	var c hashCache
-	dir := t.TempDir()
+	c, dir := New(Config{NodeDir: t.TempDir()}), t.TempDir()
 	hash := func(n int) []byte {
 		t.Helper()
-		info := writeWithFixedTime(t, filepath.Join(dir, strconv.Itoa(n)), "program")
-		got, err := c.hash(info, strings.NewReader("program"))
+		path := filepath.Join(dir, strconv.Itoa(n))
+		writeWithFixedTime(t, path, "program")
+		got, err := c.HashProgram(path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,8 +50,8 @@ func TestOnlyTheLastFilesAreNotHashedAgain(t *testing.T) {
 		hash(n)
 	}
 	var marker [sha256.Size]byte // Only the cache can return it.
-	for i := range c.files {
-		c.files[i].hash = marker
+	for i := range c.hashes.files {
+		c.hashes.files[i].hash = marker
 	}
 	for n := hashesKept; n >= 0; n-- {
 		if remembered := bytes.Equal(hash(n), marker[:]); remembered != (n > 0) {
