@@ -46,6 +46,7 @@ NOT_PORTABLE = {
         "observability/test_metrics_port.py::test_the_node_reports_the_memory_of_its_machine",
         "workers/test_out_of_memory.py",
         "workers/test_memory_limit.py",
+        "cluster/test_cluster_memory_limit.py",
         "calls/test_durable.py::test_a_call_that_exceeds_the_memory_limit_has_no_effect",
         "workers/test_leak_guide.py",
         "workers/test_gpu_usage.py",
