@@ -39,7 +39,7 @@ func (wt *Table) PrestartFirst(j *kernel.Job) {
 
 // Prestart starts one worker per CPU for a Python or TypeScript job, when the job's first task runs. It waits for that
 // task because each worker is a process, and a driver that only queries the cluster or calls other languages needs
-// none.
+// none. Busy workers do not count, so a job on a node with one CPU then has two workers.
 func (wt *Table) Prestart(j *kernel.Job, called mobulav1.Language) {
 	pool := poolOfJob(j)
 	if pool.prestarted || j.Ended() {

@@ -10,7 +10,7 @@ import { inTypeScript } from "../src/hints.js";
 import * as mobula from "../src/index.js";
 import { pack, packPortable } from "../src/values/write.js";
 import * as app from "./application.js";
-import { lives, testNode } from "./cluster.js";
+import { lives, ownWorker, testNode } from "./cluster.js";
 import { eventually } from "./framework.js";
 
 const directory = mkdtempSync(join(tmpdir(), "mobula-test-"));
@@ -115,9 +115,8 @@ test("a received AggregateError can be thrown again or sent, and its errors are 
 
 test("a stray error does not fail the next task, and its worker is replaced", async () => {
   for (const kind of ["rejection", "exception"] as const) {
-    const env = { STRAY: kind }; // Both tasks get the only worker with this variable.
-    const pid = await app.leaveStray.options({ env }).call(kind);
-    assert.equal(await app.meetStray.options({ env }).call(), pid);
+    const pid = await app.leaveStray.options(ownWorker(kind)).call(kind);
+    assert.equal(await app.meetStray.options(ownWorker(kind)).call(), pid);
     await eventually("the worker has exited", () => !lives(pid));
   }
 });

@@ -37,6 +37,14 @@ async function remoteTestNode({ numCpus = 2, storeBytes, ...options }: InitOptio
   return init({ ...options, address: `mobula://${host}`, project: false });
 }
 
+/**
+ * Returns options with which consecutive tasks run in the same worker. A node with one CPU does not ensure that: it
+ * starts a spare worker for the job's own environment, which takes the next task as soon as it is ready.
+ */
+export function ownWorker(name: string): { env: Record<string, string> } {
+  return { env: { TEST_WORKER: name } };
+}
+
 /** Reports whether a process lives. */
 export function lives(pid: number): boolean {
   try {

@@ -7,7 +7,7 @@ import { inspect } from "node:util";
 
 import * as mobula from "../src/index.js";
 import * as app from "./application.js";
-import { installPackage, lives, testNode } from "./cluster.js";
+import { installPackage, lives, ownWorker, testNode } from "./cluster.js";
 import { eventually, long } from "./framework.js";
 import { project } from "./project.js";
 
@@ -19,6 +19,7 @@ const config: app.Config = {
   outage: join(directory, "outage"),
 };
 const log = () => readFileSync(config.log, "utf8");
+const double = app.double.options(ownWorker("set-up"));
 
 before(() => testNode({ numCpus: 1, setup: app.services.with(config) }));
 after(async () => {
@@ -28,7 +29,7 @@ after(async () => {
 
 test("a failed set-up is torn down, fails calls with its error, and is tried again", async () => {
   writeFileSync(config.outage, "");
-  await assert.rejects(app.double.call(1), (error: mobula.MobulaError) => {
+  await assert.rejects(double.call(1), (error: mobula.MobulaError) => {
     assert.deepEqual(
       [error.code, error.execution, error.cause instanceof app.TooLong],
       ["WORKER_START", "not executed", true],
@@ -37,12 +38,12 @@ test("a failed set-up is torn down, fails calls with its error, and is tried aga
   });
   assert.equal(log(), "second first ");
   rmSync(config.outage);
-  await eventually("a call succeeds", () => app.double.call(1).catch(() => false));
+  await eventually("a call succeeds", () => double.call(1).catch(() => false));
 });
 
 test("a set-up runs once with its configuration, and its middleware surrounds tasks", async () => {
-  await assert.rejects(app.double.call(-1), /negative/, "middleware cannot hide an error");
-  const seen = await app.inspect.call();
+  await assert.rejects(double.call(-1), /negative/, "middleware cannot hide an error");
+  const seen = await app.inspect.options(ownWorker("set-up")).call();
   assert.deepEqual([seen.config, seen.setups], [config, 1]);
   assert.equal(
     seen.calls.slice(-6).join(),

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 
 import * as mobula from "../src/index.js";
-import { lives, testNode } from "./cluster.js";
+import { lives, ownWorker, testNode } from "./cluster.js";
 import { eventually, long, size } from "./framework.js";
 import * as remote from "./remote.js";
 
@@ -22,8 +22,8 @@ test("functions of TypeScript run in workers, one after another in the same proc
   assert.equal(await mobula.get(remote.square.remote(7)), 49);
   assert.equal(await mobula.get(remote.square.remote(remote.square.remote(3))), 81);
   const pids = new Set<number>();
-  for (let i = 0; i < 20; i++) pids.add(await mobula.get(remote.pid.remote()));
-  assert.ok(pids.size <= 2, `20 tasks ran in ${pids.size} processes`);
+  for (let i = 0; i < 20; i++) pids.add(await mobula.get(remote.pid.options(ownWorker("reused")).remote()));
+  assert.equal(pids.size, 1);
   assert.ok(!pids.has(process.pid));
 });
 
