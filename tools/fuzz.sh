@@ -3,6 +3,7 @@
 #
 # Divides the fuzz targets of the module into PARTS, and runs each target of part PART (from 1) for DURATION. It fails at the end if
 # any target failed. A failing input is left under the package's testdata/fuzz: commit it with the fix.
+# DURATION is a number with one unit, such as 20s or 5m.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -22,10 +23,14 @@ if [[ -z $chosen ]]; then
   exit 2
 fi
 
+# An interrupt ends each run. With -fuzztime, a race in Go's fuzzer sometimes reports the end of that time as the
+# failure "context deadline exceeded". An interrupted fuzzer passes unless it has found a failing input.
+interrupt="timeout --foreground --preserve-status --signal=INT $1"
+
 failed=()
 while read -r package target; do
   echo "==> fuzz $package $target for $1"
-  if ! go test -vet=off -run '^$' -fuzz "^$target\$" -fuzztime "$1" "$package" </dev/null; then
+  if ! go test -vet=off -run '^$' -fuzz "^$target\$" -exec "$interrupt" "$package" </dev/null; then
     failed+=("$package $target")
   fi
 done <<<"$chosen"
