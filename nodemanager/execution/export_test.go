@@ -42,3 +42,11 @@ func (dn *Drainer) ValueBlockers() ([]string, error) {
 	values, err := dn.neededByPeers()
 	return (&drainBlockers{values: values}).describe(), err
 }
+
+// Check advances the moves of all drivers, as each check of a drain does.
+func (rn *ReconnectNotifier) Check() { rn.check() }
+
+// IsToldToMove reports whether the latest notice has asked a driver to move.
+func IsToldToMove(driver *kernel.Session) bool {
+	return reconnectionOf(driver).move.told == mobulav1.Notice_DRAIN_MOVE
+}

@@ -96,10 +96,7 @@ func (rn *ReconnectNotifier) askToCollect(driver *kernel.Session, m *driverMove)
 // because a driver can get one ref from the value of another. It is repeated only when all objects of the previous scan
 // are gone.
 func (rn *ReconnectNotifier) listAwaited(s *kernel.Session, m *driverMove) bool {
-	code := make(map[*ownership.Object]bool)
-	for _, t := range s.Job.Templates.ByKey {
-		code[t.Code] = true
-	}
+	code := codeObjects(s.Job)
 	rn.Dir.Each(func(o *ownership.Object) {
 		if rn.needsSession(s, o) && !code[o] {
 			m.awaited = append(m.awaited, o)
@@ -108,10 +105,21 @@ func (rn *ReconnectNotifier) listAwaited(s *kernel.Session, m *driverMove) bool 
 	return len(m.awaited) > 0
 }
 
-// awaitsObjects reports whether an object of the latest scan still needs the session.
+// codeObjects returns the objects that have the code of a job's functions and classes.
+func codeObjects(j *kernel.Job) map[*ownership.Object]bool {
+	code := make(map[*ownership.Object]bool)
+	for _, t := range j.Templates.ByKey {
+		code[t.Code] = true
+	}
+	return code
+}
+
+// awaitsObjects reports whether an object of the latest scan still needs the session. A driver puts a function's code
+// before it sends the template, so the scan may have listed an object that is now known to be code.
 func (rn *ReconnectNotifier) awaitsObjects(s *kernel.Session, m *driverMove) bool {
+	code := codeObjects(s.Job)
 	for ; len(m.awaited) > 0; m.awaited = m.awaited[1:] {
-		if rn.needsSession(s, m.awaited[0]) {
+		if o := m.awaited[0]; rn.needsSession(s, o) && !code[o] {
 			return true
 		}
 	}

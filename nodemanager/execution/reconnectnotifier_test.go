@@ -41,3 +41,31 @@ func TestAnObjectIsLentBeforeTheHoldOfAMovingDriverArrives(t *testing.T) {
 		})
 	})
 }
+
+func TestADriverMovesAlthoughTheDrainBeganBetweenAFunctionsCodeAndItsTemplate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := nodetest.OpenWithCluster(t)
+		d := w.Driver(func(h *mobulav1.Hello) { h.Reconnects, h.MayMove = true, true })
+		code := d.Put(objects.EmptyValue().Encoded)
+		moves := func() (told bool) {
+			d.Get(code)
+			nodetest.Expect[*mobulav1.Result](d)
+			w.Locked(func(n *nodetest.Node) {
+				n.Execution.ReconnectNotifier.Check()
+				told = execution.IsToldToMove(kernel.JobOf(n.Dir.Lookup(code)).Driver)
+			})
+			return told
+		}
+		moves() // The first check lists the driver's refs, and announces the drain.
+		nodetest.Expect[*mobulav1.Notice](d)
+		if moves() {
+			t.Fatal("the driver is told to move while it holds a ref from before the drain")
+		}
+		nodetest.Expect[*mobulav1.Collect](d)
+		d.Template(nodetest.AFunction, func(m *mobulav1.Template) { m.Definition = code[:] })
+		if !moves() {
+			t.Error("the drain still waits for the ref, which is now the code of a function")
+		}
+	})
+}
