@@ -98,18 +98,21 @@ func (rn *ReconnectNotifier) askToCollect(driver *kernel.Session, m *driverMove)
 func (rn *ReconnectNotifier) listAwaited(s *kernel.Session, m *driverMove) bool {
 	code := codeObjects(s.Job)
 	rn.Dir.Each(func(o *ownership.Object) {
-		if rn.needsSession(s, o) && !code[o] {
+		if rn.needsSession(s, o) && !code[o.ID] {
 			m.awaited = append(m.awaited, o)
 		}
 	})
 	return len(m.awaited) > 0
 }
 
-// codeObjects returns the objects that have the code of a job's functions and classes.
-func codeObjects(j *kernel.Job) map[*ownership.Object]bool {
-	code := make(map[*ownership.Object]bool)
+// codeObjects returns the objects that have the code of a job's functions and classes. It reads the templates' frames,
+// because a refused template holds no code although its driver does.
+func codeObjects(j *kernel.Job) map[id.Object]bool {
+	code := make(map[id.Object]bool)
 	for _, t := range j.Templates.ByKey {
-		code[t.Code] = true
+		if definition := t.Frame.GetDefinition(); len(definition) == id.ObjectSize {
+			code[id.Object(definition)] = true
+		}
 	}
 	return code
 }
@@ -119,7 +122,7 @@ func codeObjects(j *kernel.Job) map[*ownership.Object]bool {
 func (rn *ReconnectNotifier) awaitsObjects(s *kernel.Session, m *driverMove) bool {
 	code := codeObjects(s.Job)
 	for ; len(m.awaited) > 0; m.awaited = m.awaited[1:] {
-		if o := m.awaited[0]; rn.needsSession(s, o) && !code[o] {
+		if o := m.awaited[0]; rn.needsSession(s, o) && !code[o.ID] {
 			return true
 		}
 	}

@@ -69,3 +69,28 @@ func TestADriverMovesAlthoughTheDrainBeganBetweenAFunctionsCodeAndItsTemplate(t 
 		}
 	})
 }
+
+func TestADriverMovesAlthoughItKeepsTheCodeOfARefusedTemplate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := nodetest.OpenWithCluster(t)
+		d := w.Driver(func(h *mobulav1.Hello) { h.Reconnects, h.MayMove = true, true })
+		code := d.Put(objects.EmptyValue().Encoded)
+		d.Template(nodetest.AFunction, func(m *mobulav1.Template) {
+			m.Definition, m.Options = code[:], &mobulav1.Options{GetIfExists: true}
+		})
+		d.Get(code)
+		nodetest.Expect[*mobulav1.Result](d)
+		w.Locked(func(n *nodetest.Node) {
+			job := kernel.JobOf(n.Dir.Lookup(code))
+			if job.Driver.Templates[0].Refused == nil {
+				t.Error("the template is not refused")
+			}
+			n.Execution.ReconnectNotifier.Check() // The first check only announces the drain.
+			n.Execution.ReconnectNotifier.Check()
+			if !execution.IsToldToMove(job.Driver) {
+				t.Error("the drain waits for the code of the refused template")
+			}
+		})
+	})
+}
