@@ -328,6 +328,29 @@ def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remo
     assert states == ["connected", "draining", "connected"]
 
 
+@heavy
+@BOTH
+@pytest.mark.parametrize(
+    ("options", "arguments", "reason"),
+    [
+        pytest.param({"num_returns": 10_001}, (1,), "num_returns is 10001", id="refused by the node"),
+        pytest.param(
+            {"runtime_env": {"env_vars": {"A": "a" * (2 << 20)}}}, (1,), "the limit", id="refused by the client"
+        ),
+        pytest.param({}, (), "missing", id="wrong arguments"),
+    ],
+)
+def test_a_function_whose_only_call_failed_does_not_delay_a_move(
+    group: Nodes, remote: bool, options: dict[str, Any], arguments: tuple[int, ...], reason: str
+) -> None:
+    head, other = pair(group, remote)
+    kept = mobula.remote(lambda x: x).options(**options)
+    with pytest.raises(Exception, match=reason):
+        get(kept.remote(*arguments))
+    head.must("drain", other.id, "--timeout=1m")
+    await_node(head)
+
+
 class SlowToPickle:
     def __init__(self) -> None:
         self.begun = threading.Event()

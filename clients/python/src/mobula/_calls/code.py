@@ -109,10 +109,9 @@ class Code:
 
     def register(self, s: Session, template: task_pb2.Template, thing: Any, name: str) -> Template:
         """Registers the template with the code of ``thing``, and returns it."""
-        definition = self._definition
+        definition = kept = self._definition
         if definition is None or definition._session is not s:
             definition = definitions.put(s, thing, name)
-            self._definition, self._recent = definition, {}
         template.definition = definition._id
         chosen = _slow_imports().chosen(template.options)
         if imports := self.imports if chosen is None else chosen:
@@ -120,6 +119,9 @@ class Code:
             template.imports[:] = imports[:-1] if template.only_listed_imports else imports
         content: bytes = template.SerializeToString(deterministic=True)
         registered = s.registry.template(content)
+        # The ref is kept only once a template names it. A drain would otherwise wait for it, as for any other ref.
+        if definition is not kept:
+            self._definition, self._recent = definition, {}
         recent = self._recent
         recent[content] = registered
         if len(recent) > _RECENT_MAX:
