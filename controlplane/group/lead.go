@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/mobula-dev/mobula/controlplane/shard"
-	peerv1 "github.com/mobula-dev/mobula/gen/mobula/peer/v1"
+	"github.com/mobula-dev/mobula/controlplane/shardcore"
 )
 
 // follower is the leader's state for another server.
@@ -16,6 +16,7 @@ type follower struct {
 	asking  chan struct{} // Holds a token while it is asked for its term.
 	matched atomic.Uint64 // The index up to which its log matches the leader's.
 	heard   atomic.Pointer[time.Time]
+	stored  shardcore.Signal // Fires when matched has been set.
 }
 
 func (g *Group) follower(server string) *follower {
@@ -60,15 +61,14 @@ func (g *Group) fenced(term uint64) bool {
 	if g.resignedTerm.Swap(term) != term {
 		target := g.TransferTarget(func(string) bool { return true })
 		g.noteLeader() // Callers that wait for the local disk should try another server.
-		_, err := g.call(g.closing, target, g.timeouts(1),
-			&peerv1.Request{Method: peerv1.Method_METHOD_STAND, Term: term})
+		err := g.askToCampaign(g.closing, target, term)
 		g.cfg.Shard.Logger.Warn("the control plane's disk does not answer; this server is giving up leadership",
 			"shard", g.cfg.Shard.Number, "handed_over", err == nil)
 	}
 	return true
 }
 
-// AddLearner adds a server that receives the log but does not vote. Only the leader may call it and the next three
+// AddLearner adds a server that receives the log but does not vote. Only the leader may call it and the next two
 // methods.
 func (g *Group) AddLearner(ctx context.Context, server string) error {
 	return g.await(ctx, g.local.Raft().AddNonvoter(raft.ServerID(server), raft.ServerAddress(server), 0, g.timeouts(1)))
@@ -82,11 +82,6 @@ func (g *Group) Promote(ctx context.Context, server string) error {
 // Remove removes another server from the group.
 func (g *Group) Remove(ctx context.Context, server string) error {
 	return g.await(ctx, g.local.Raft().RemoveServer(raft.ServerID(server), 0, g.timeouts(1)))
-}
-
-// TransferLeadership makes another voter the leader.
-func (g *Group) TransferLeadership(ctx context.Context, server string) error {
-	return g.await(ctx, g.local.Raft().LeadershipTransferToServer(raft.ServerID(server), raft.ServerAddress(server)))
 }
 
 func (g *Group) await(ctx context.Context, f raft.Future) error {

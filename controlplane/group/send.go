@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"time"
@@ -103,6 +104,7 @@ func (g *Group) append(server string, r *peerv1.Request) (*peerv1.Response, erro
 		f.heard.Store(new(time.Now()))
 		if !isHeartbeat(r) {
 			f.matched.Store(r.GetIndex() + uint64(len(r.GetEntries())))
+			f.stored.Fire()
 		}
 	}
 	return answer, err
@@ -169,16 +171,15 @@ func (t transport) RequestPreVote(
 	return err
 }
 
-// TimeoutNow tells a server to start an election. A sole voter sends this to itself while it opens.
+// TimeoutNow tells this server to start an election, as a sole voter does while it opens. The library would call it for
+// another server only in its own leadership transfer, which transfer.go replaces.
 func (t transport) TimeoutNow(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse,
-) (err error) {
-	if g := t.g; string(id) == g.self {
-		_, err = g.deliver(g.closing, in, nil)
-	} else {
-		_, err = g.call(g.closing, string(id), g.timeouts(1),
-			&peerv1.Request{Method: peerv1.Method_METHOD_STAND, Term: g.local.Raft().CurrentTerm()})
+) error {
+	if string(id) != t.g.self {
+		return errors.ErrUnsupported
 	}
+	_, err := t.g.deliver(t.g.closing, in, nil)
 	return err
 }
 

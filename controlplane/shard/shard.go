@@ -46,6 +46,8 @@ type Shard struct {
 	log   raft.LogStore // The store, as Raft reads it.
 	watch *watch        // Of the committer.
 
+	proposing chan struct{} // Holds a token while an entry is proposed, or while writes are paused.
+
 	closing   context.Context // Ends when Close begins.
 	close     context.CancelFunc
 	wg        sync.WaitGroup
@@ -63,7 +65,7 @@ func Open(ctx context.Context, cfg Config) (*Shard, error) {
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("open shard %d: %w", cfg.Number, context.Cause(ctx))
 	}
-	s := &Shard{cfg: cfg, queue: newQueue(cfg.QueueBytes, cfg.QueueBatches)}
+	s := &Shard{cfg: cfg, queue: newQueue(cfg.QueueBytes, cfg.QueueBatches), proposing: make(chan struct{}, 1)}
 	s.closing, s.close = context.WithCancel(context.Background())
 	if err := s.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open shard %d: %w", cfg.Number, err), s.Close())

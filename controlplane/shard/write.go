@@ -133,6 +133,12 @@ func (s *Shard) propose(group []*request) ([]*mobulav1.BatchResult, error) {
 	if err := s.ready(len(data)); err != nil {
 		return nil, err
 	}
+	select {
+	case s.proposing <- struct{}{}:
+		defer func() { <-s.proposing }()
+	default:
+		return nil, shardcore.ErrNoLeader // See PauseWrites.
+	}
 	begin := time.Now()
 	future := s.raft.Apply(data, 0)
 	err = future.Error() // Both wait for as long as the disk takes: the watchdog answers the callers.
@@ -147,6 +153,17 @@ func (s *Shard) propose(group []*request) ([]*mobulav1.BatchResult, error) {
 		return a.results, a.err
 	default:
 		return nil, shardcore.Unknown(fmt.Errorf("unexpected response %T", a))
+	}
+}
+
+// PauseWrites waits for the entry that is being proposed. Until resume is called, further writes fail with
+// shardcore.ErrNoLeader, which makes their callers try again.
+func (s *Shard) PauseWrites(ctx context.Context) (resume func(), err error) {
+	select {
+	case s.proposing <- struct{}{}:
+		return func() { <-s.proposing }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
 	}
 }
 
@@ -181,7 +198,7 @@ func (s *Shard) room(bytes int) error {
 // outcome says what an error of Raft's means to those who wait.
 func (s *Shard) outcome(err error) error {
 	switch {
-	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
+	case errors.Is(err, raft.ErrNotLeader):
 		return shardcore.ErrNoLeader
 	case isFull(err):
 		// The transaction was rolled back, but whether the disk agrees only a restart would tell.
