@@ -20,12 +20,21 @@ var errStillLeader = errors.New("the server has not started an election")
 
 // TransferLeadership asks another voter to become the leader. It returns nil when this server has stepped down. Writes
 // pause meanwhile, for at most two election timeouts.
+//
+// The attempt goes on if ctx ends. A write during the election would make the target lose it, and leave no leader.
 func (g *Group) TransferLeadership(ctx context.Context, server string) error {
 	tenure := g.current()
 	if tenure.leader != g.self {
 		return shardcore.ErrNoLeader
 	}
-	err := tenure.during(ctx, func(ctx context.Context, _ string) error { return g.handOver(ctx, server) })
+	ended := make(chan error, 1)
+	g.wg.Go(func() { ended <- g.handOver(tenure.ctx, server) })
+	var err error
+	select {
+	case err = <-ended:
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
 	if !g.Leads() {
 		return nil
 	}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -55,6 +56,28 @@ func TestFailedTransfersDoNotAffectALaterTerm(t *testing.T) {
 		})
 		r.apply(all[0], put("k", "v"))
 		r.wantKey(all[1], "k", "v")
+	})
+}
+
+// TestTransferFinishesWithoutItsCaller gives up while the request to campaign is on its way. A write at that moment
+// would make the target lose its election.
+func TestTransferFinishesWithoutItsCaller(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		all := r.cluster(3, 1)
+		r.converge()
+		ctx, cancel := context.WithTimeout(t.Context(), r.latency/2)
+		defer cancel()
+		err := all[0].process().zero().TransferLeadership(ctx, all[1].process().mesh.Self())
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("the transfer returned %v", err)
+		}
+		began := time.Now()
+		r.apply(all[0], put("k", "v"))
+		if took := time.Since(began); took > 100*time.Millisecond || !all[1].process().zero().Leads() {
+			t.Errorf("the write took %v, and %s leads", took, all[0].process().zero().Leader())
+		}
 	})
 }
 
