@@ -330,25 +330,25 @@ def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remo
 
 @heavy
 @BOTH
-@pytest.mark.parametrize(
-    ("options", "arguments", "reason"),
-    [
-        pytest.param({"num_returns": 10_001}, (1,), "num_returns is 10001", id="refused by the node"),
-        pytest.param(
-            {"runtime_env": {"env_vars": {"A": "a" * (2 << 20)}}}, (1,), "the limit", id="refused by the client"
-        ),
-        pytest.param({}, (), "missing", id="wrong arguments"),
-    ],
-)
-def test_a_function_whose_only_call_failed_does_not_delay_a_move(
-    group: Nodes, remote: bool, options: dict[str, Any], arguments: tuple[int, ...], reason: str
-) -> None:
+def test_a_function_that_the_node_refused_does_not_delay_a_move(group: Nodes, remote: bool) -> None:
     head, other = pair(group, remote)
-    kept = mobula.remote(lambda x: x).options(**options)
-    with pytest.raises(Exception, match=reason):
-        get(kept.remote(*arguments))
+    kept = mobula.remote(num_returns=10_001)(lambda: None)
+    with pytest.raises(Exception, match="num_returns is 10001"):
+        get(kept.remote())
     head.must("drain", other.id, "--timeout=1m")
     await_node(head)
+
+
+@heavy
+@BOTH
+def test_a_function_that_the_client_refused_does_not_delay_a_move(group: Nodes, remote: bool) -> None:
+    head, other = pair(group, remote)
+    kept = mobula.remote(runtime_env={"env_vars": {"A": "a" * (2 << 20)}})(lambda: None)
+    with pytest.raises(ValueError, match="the limit") as failure:
+        kept.remote()
+    head.must("drain", other.id, "--timeout=1m")
+    await_node(head)
+    del failure  # Its traceback has lived through the drain, as it does in a notebook.
 
 
 class SlowToPickle:

@@ -112,13 +112,14 @@ class Code:
         definition = kept = self._definition
         if definition is None or definition._session is not s:
             definition = definitions.put(s, thing, name)
-        template.definition = definition._id
-        chosen = _slow_imports().chosen(template.options)
-        if imports := self.imports if chosen is None else chosen:
-            template.only_listed_imports = imports[-1] == _slow_imports().NO_OTHERS
-            template.imports[:] = imports[:-1] if template.only_listed_imports else imports
-        content: bytes = template.SerializeToString(deterministic=True)
-        registered = s.registry.template(content)
+        try:
+            template.definition = definition._id
+            self._list_imports(template)
+            content: bytes = template.SerializeToString(deterministic=True)
+            registered = s.registry.template(content)
+        except BaseException:
+            del definition  # the traceback would keep the ref
+            raise
         # The ref is kept only once a template names it. A drain would otherwise wait for it, as for any other ref.
         if definition is not kept:
             self._definition, self._recent = definition, {}
@@ -127,6 +128,12 @@ class Code:
         if len(recent) > _RECENT_MAX:
             recent.pop(next(iter(recent.copy()), b""), None)  # another thread may be adding a template
         return registered
+
+    def _list_imports(self, template: task_pb2.Template) -> None:
+        chosen = _slow_imports().chosen(template.options)
+        if imports := self.imports if chosen is None else chosen:
+            template.only_listed_imports = imports[-1] == _slow_imports().NO_OTHERS
+            template.imports[:] = imports[:-1] if template.only_listed_imports else imports
 
 
 @functools.cache
