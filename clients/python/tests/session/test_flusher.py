@@ -58,6 +58,29 @@ def test_an_outcome_does_not_wait_for_the_end_of_the_next_task(thread: str) -> N
         s.close()
 
 
+def test_the_flusher_works_after_an_interrupt_during_its_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = FakeNode()
+    s = node.open(session_pb2.ROLE_WORKER)
+    try:
+        start = s._flusher.start
+
+        def start_and_interrupt() -> None:
+            start()
+            raise KeyboardInterrupt
+
+        monkeypatch.setattr(s._flusher, "start", start_and_interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            s.arm()
+        told = threading.Event()
+        s.work.on_execute(told.set)
+        s.work.news = True
+        s.arm()
+        assert told.wait(60)
+    finally:
+        node.close()
+        s.close()
+
+
 def test_a_driver_starts_its_flusher_before_any_finalizer_needs_it() -> None:
     node = FakeNode()
     s = node.open()

@@ -171,11 +171,15 @@ class Connection(Objects):
         """Wakes the flusher to handle pending work. It never blocks on a lock, so finalizers may call it."""
         if self._armed:
             return
-        self._armed = True
-        # Otherwise there is nothing to send, and a new thread might never run.
-        if not self._flusher.started and self._ended is None and not sys.is_finalizing():
-            self._start_flusher()
-        self._flusher.ring()
+        try:
+            self._armed = True
+            # Otherwise there is nothing to send, and a new thread might never run.
+            if not self._flusher.started and self._ended is None and not sys.is_finalizing():
+                self._start_flusher()
+            self._flusher.ring()
+        except BaseException:  # an interrupt; the next call must wake the flusher
+            self._armed = False
+            raise
 
     _arm = arm
 
