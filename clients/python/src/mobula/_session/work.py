@@ -340,6 +340,12 @@ class Work:
             self._callback()
         self.call_control()
 
+    def cancel_again(self, handle: int) -> None:
+        """Passes a cancellation to `control` as if the node had sent it again."""
+        with self._connection.lock:
+            self._on_control(session_pb2.CancelTask(handle=handle))
+        self.call_control()
+
     def call_control(self) -> None:
         """Passes control messages to `control` on the main thread."""
         if not self._control_news:

@@ -12,7 +12,7 @@ The node cancels a task with a frame and a signal. The session's signal handler 
 the middle of user code, and calls `Worker._control`.
 
 * A task on the main thread gets KeyboardInterrupt, but only while `_interruptible` names it. That field is set just
-  around the user's function.
+  around the user's function. If a finalizer discards the interrupt, the cancellation is repeated.
 * A running method sees a flag. For an async method, its asyncio task is cancelled. A generator is closed at its next
   item.
 * A queued call fails without running. The thread that removes a call from its queue sends the outcome, so no call has
@@ -38,6 +38,7 @@ from mobula._session.polling import new_poller
 from mobula._session.process import Task, current, process, short_name
 from mobula._worker import assigned, checkpoint, heap, run, stdio, threads
 from mobula._worker.definitions import LoadedDefinitions
+from mobula._worker.discarded_interrupts import DiscardedInterrupts
 from mobula._worker.ending import Ending
 from mobula._worker.run import ActorExit, Entry, Results
 
@@ -77,6 +78,7 @@ class Worker:
         self._interruptible = 0  # the handle of the main thread's task while it may get KeyboardInterrupt, or 0
         # replaces that KeyboardInterrupt while a task runs an event loop
         self.on_cancel: Callable[[], None] | None = None
+        self._discarded = DiscardedInterrupts(lambda: self._interruptible, self.work.cancel_again)
         self.devices = assigned.Devices()
         self.threads = threads.Threads()
         self._ending = False
@@ -178,9 +180,10 @@ class Worker:
             self.cancelled.add(handle)
             # This may run in a signal handler while the main thread holds any lock, so a new thread does the rest.
             _thread.start_new_thread(self._drop, (handle,))
-        elif not task.cancelled:
+        elif not task.cancelled or handle == self._discarded.lost:
             task.cancelled = True
             if not task.actor_id and handle == self._interruptible:
+                self._discarded.watch(handle)
                 if self.on_cancel is None:
                     raise KeyboardInterrupt
                 self.on_cancel()

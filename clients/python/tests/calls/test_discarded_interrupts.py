@@ -1,0 +1,75 @@
+"""A cancellation interrupts its task exactly once, even if it arrives inside a finalizer."""
+
+import sys
+import time
+
+import pytest
+from support.eventually import eventually
+
+import mobula
+from mobula.exceptions import TaskCancelledError
+
+pytestmark = pytest.mark.usefixtures("node")
+
+
+def cancel_when_ready(task, directory):
+    """Runs a task, cancels it once it has made the file "ready", and returns the text of its file "outcome"."""
+    ref = task.remote()
+    eventually((directory / "ready").exists)
+    mobula.cancel(ref)
+    with pytest.raises(TaskCancelledError):
+        mobula.get(ref, timeout=60)
+    return (directory / "outcome").read_text()
+
+
+def slow_to_free(directory):
+    """Returns a class whose finalizer waits for an interrupt."""
+
+    class SlowToFree:
+        def __del__(self):
+            (directory / "ready").touch()
+            while True:
+                time.sleep(0.01)
+
+    return SlowToFree
+
+
+@pytest.mark.parametrize("finalizers", [1, 3])
+def test_a_task_that_is_cancelled_inside_finalizers_is_interrupted_once(tmp_path, finalizers):
+    kind = slow_to_free(tmp_path)
+
+    @mobula.remote
+    def work():
+        try:
+            for _ in range(finalizers):
+                kind()
+            while True:
+                time.sleep(0.01)
+        except KeyboardInterrupt:
+            time.sleep(0.1)  # A second interrupt would end this clean-up.
+            (tmp_path / "outcome").write_text("cleaned up")
+            raise
+
+    assert cancel_when_ready(work, tmp_path) == "cleaned up"
+
+
+def test_the_hook_of_a_program_gets_all_reports_but_that_of_the_cancellation(tmp_path):
+    kind = slow_to_free(tmp_path)
+
+    class Faulty:
+        def __del__(self):
+            raise ValueError
+
+    @mobula.remote(max_calls=1)
+    def work():
+        reports = []
+        sys.unraisablehook = lambda report: reports.append(report.exc_type.__name__)
+        try:
+            kind()
+            while True:
+                time.sleep(0.01)
+        finally:
+            Faulty()
+            (tmp_path / "outcome").write_text(" ".join(reports))
+
+    assert cancel_when_ready(work, tmp_path) == "ValueError"
