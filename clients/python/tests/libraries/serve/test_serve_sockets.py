@@ -240,29 +240,35 @@ def test_a_cancellation_reaches_tasks_streams_and_a_method_that_blocks():
 
     @serve.deployment(max_ongoing_requests=1)
     class Slow:
+        last_cancelled = None
+
         def wait_for_task(self):
-            with contextlib.suppress(TaskCancelledError):
+            try:
                 mobula.get(sleep.remote())
+            except TaskCancelledError:
+                self.last_cancelled = "task"
 
         def poll(self):
             mobula.get(events.set.remote("poll began"))
-            while not mobula.get_runtime_context().is_canceled():
+            while not runtime.current.get().cancelled:  # A replica is an async actor, in which is_canceled() raises.
                 time.sleep(0.01)
+            self.last_cancelled = "poll"
 
         def count(self):
             yield from itertools.count()
 
         def __call__(self):
-            return "free"
+            return self.last_cancelled
 
     async def check(slow):
-        for method, began in ((slow.wait_for_task, "task began"), (slow.poll, "poll began")):
+        for method, name in ((slow.wait_for_task, "task"), (slow.poll, "poll")):
             response = method.remote()
-            await events.wait.remote(began)
+            await events.wait.remote(f"{name} began")
             response.cancel()
             with pytest.raises(RequestCancelledError):
                 await response
-            assert await slow.remote() == "free"
+            assert await slow.remote() == name
+        await events.wait.remote("task cancelled")
         items = slow.count.options(stream=True).remote()
         assert await anext(items) == 0
         items.cancel()
@@ -270,7 +276,7 @@ def test_a_cancellation_reaches_tasks_streams_and_a_method_that_blocks():
             await anext(items)
         return await slow.remote()
 
-    assert caller_of(Slow.bind())(check) == "free"
+    assert caller_of(Slow.bind())(check) == "poll"
 
 
 def test_a_producer_waits_for_its_reader(url):
