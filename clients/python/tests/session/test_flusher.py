@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.fake_node import Background, FakeNode
@@ -58,24 +59,26 @@ def test_an_outcome_does_not_wait_for_the_end_of_the_next_task(thread: str) -> N
         s.close()
 
 
-def test_the_flusher_works_after_an_interrupt_during_its_start(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("exists", [False, True])
+def test_the_flusher_works_after_an_interrupt_during_its_start(exists: bool) -> None:
     node = FakeNode()
     s = node.open(session_pb2.ROLE_WORKER)
     try:
-        start = s._flusher.start
+        start = threading.Thread.start
 
-        def start_and_interrupt() -> None:
-            start()
+        def interrupted_start(thread: threading.Thread) -> None:
+            if exists:
+                start(thread)
             raise KeyboardInterrupt
 
-        monkeypatch.setattr(s._flusher, "start", start_and_interrupt)
-        with pytest.raises(KeyboardInterrupt):
+        with mock.patch.object(threading.Thread, "start", interrupted_start), pytest.raises(KeyboardInterrupt):
             s.arm()
         told = threading.Event()
         s.work.on_execute(told.set)
         s.work.news = True
         s.arm()
         assert told.wait(60)
+        assert s._bell is s._flusher.bell
     finally:
         node.close()
         s.close()

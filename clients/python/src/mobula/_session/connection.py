@@ -184,8 +184,11 @@ class Connection(Objects):
     _arm = arm
 
     def _start_flusher(self) -> None:
-        self._flusher.start()
-        self._bell = self._flusher.bell
+        try:
+            self._flusher.start()
+        finally:
+            if self._flusher.started:
+                self._bell = self._flusher.bell
 
     def pause(self) -> float:
         """Returns how many seconds the flusher waits for more work to accumulate."""

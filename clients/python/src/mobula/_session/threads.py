@@ -38,13 +38,16 @@ class _Thread:
         return self._thread is not None
 
     def start(self) -> None:
-        """Starts the thread, unless the interpreter is shutting down."""
+        """Starts the thread, unless the interpreter is shutting down. After an interrupt, check `started`."""
         self._thread = threading.Thread(target=self._run, name=self._name, daemon=True)
         try:
             self._thread.start()
-        except RuntimeError as e:
-            if "new thread" not in str(e):  # a signal handler raised it
-                raise
+        except BaseException as e:
+            if isinstance(e, RuntimeError) and "new thread" in str(e):
+                return
+            if self._thread not in threading.enumerate():  # a signal handler raised it before the thread existed
+                self._thread = None
+            raise
 
     def ring(self) -> None:
         """Wakes the thread. If the thread is awake, its next wait returns immediately."""
