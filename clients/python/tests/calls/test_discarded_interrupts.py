@@ -18,7 +18,7 @@ def cancel_when_ready(task, directory):
     eventually((directory / "ready").exists)
     mobula.cancel(ref)
     with pytest.raises(TaskCancelledError):
-        mobula.get(ref, timeout=60)
+        mobula.get(list(ref) if isinstance(ref, mobula.ObjectRefGenerator) else ref, timeout=60)
     return (directory / "outcome").read_text()
 
 
@@ -53,12 +53,44 @@ def test_a_task_that_is_cancelled_inside_finalizers_is_interrupted_once(tmp_path
     assert cancel_when_ready(work, tmp_path) == "cleaned up"
 
 
+def test_a_generator_that_is_closed_at_its_next_item_is_not_interrupted_again(tmp_path):
+    kind = slow_to_free(tmp_path)
+
+    @mobula.remote
+    def work():
+        try:
+            kind()
+            while True:
+                yield 0
+        finally:
+            time.sleep(0.1)
+            (tmp_path / "outcome").write_text("cleaned up")
+
+    assert cancel_when_ready(work, tmp_path) == "cleaned up"
+
+
+def test_a_task_without_a_hook_is_interrupted(tmp_path):
+    kind = slow_to_free(tmp_path)
+
+    @mobula.remote(max_calls=1, runtime_env={"env_vars": {"NEW_WORKER": "1"}})
+    def work():
+        sys.unraisablehook = None
+        try:
+            kind()
+            while True:
+                time.sleep(0.01)
+        finally:
+            (tmp_path / "outcome").write_text("cleaned up")
+
+    assert cancel_when_ready(work, tmp_path) == "cleaned up"
+
+
 def test_the_hook_of_a_program_gets_all_reports_but_that_of_the_cancellation(tmp_path):
     kind = slow_to_free(tmp_path)
 
     class Faulty:
         def __del__(self):
-            raise ValueError
+            raise KeyboardInterrupt
 
     @mobula.remote(max_calls=1)
     def work():
@@ -70,6 +102,7 @@ def test_the_hook_of_a_program_gets_all_reports_but_that_of_the_cancellation(tmp
                 time.sleep(0.01)
         finally:
             Faulty()
+            time.sleep(0.1)
             (tmp_path / "outcome").write_text(" ".join(reports))
 
-    assert cancel_when_ready(work, tmp_path) == "ValueError"
+    assert cancel_when_ready(work, tmp_path) == "KeyboardInterrupt"

@@ -148,7 +148,8 @@ class Task:
     """One attempt of a task while it runs in this process."""
 
     __slots__ = (
-        "actor_id", "began", "cancelled", "children", "execute", "exits", "handle", "on_cancel", "span", "template",
+        "actor_id", "began", "cancelled", "children", "execute", "exits", "handle", "interrupt_lost", "on_cancel",
+        "span", "template",
     )  # fmt: skip
 
     def __init__(self, execute: session_pb2.Execute, template: task_pb2.Template) -> None:
@@ -158,6 +159,7 @@ class Task:
         self.template = template
         self.began = False  # user code was called, so the task may have had side effects
         self.cancelled = False
+        self.interrupt_lost = False  # a finalizer has discarded the KeyboardInterrupt of the cancellation
         self.exits = False  # the actor exits in this call
         self.span: Span | None = None  # None while tracing is off
         # the ids of its latest calls, if the node does not know this task and so cannot cancel them with it

@@ -289,7 +289,7 @@ def _note_cancelled(s: Session, execute: session_pb2.Execute) -> bool:
     """
     cancelled = s.work.items.is_cancelled(execute)
     if cancelled and (task := current.get()) is not None:
-        task.cancelled = True
+        task.cancelled, task.interrupt_lost = True, False
     return cancelled
 
 

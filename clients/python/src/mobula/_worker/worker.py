@@ -38,8 +38,8 @@ from mobula._session.polling import new_poller
 from mobula._session.process import Task, current, process, short_name
 from mobula._worker import assigned, checkpoint, heap, run, stdio, threads
 from mobula._worker.definitions import LoadedDefinitions
-from mobula._worker.discarded_interrupts import DiscardedInterrupts
 from mobula._worker.ending import Ending
+from mobula._worker.interrupter import Interrupter
 from mobula._worker.run import ActorExit, Entry, Results
 
 if TYPE_CHECKING:
@@ -78,7 +78,7 @@ class Worker:
         self._interruptible = 0  # the handle of the main thread's task while it may get KeyboardInterrupt, or 0
         # replaces that KeyboardInterrupt while a task runs an event loop
         self.on_cancel: Callable[[], None] | None = None
-        self._discarded = DiscardedInterrupts(lambda: self._interruptible, self.work.cancel_again)
+        self._interrupter = Interrupter(self.tasks, self.work.cancel_again)
         self.devices = assigned.Devices()
         self.threads = threads.Threads()
         self._ending = False
@@ -180,13 +180,10 @@ class Worker:
             self.cancelled.add(handle)
             # This may run in a signal handler while the main thread holds any lock, so a new thread does the rest.
             _thread.start_new_thread(self._drop, (handle,))
-        elif not task.cancelled or handle == self._discarded.lost:
+        elif not task.cancelled or task.interrupt_lost:
             task.cancelled = True
             if not task.actor_id and handle == self._interruptible:
-                self._discarded.watch(handle)
-                if self.on_cancel is None:
-                    raise KeyboardInterrupt
-                self.on_cancel()
+                self._interrupter.interrupt(task, self.on_cancel)
 
     def _drop(self, handle: int) -> None:
         """Fails a cancelled task that is queued for the main thread."""
