@@ -1,12 +1,12 @@
 """A cancellation interrupts its task exactly once, even if it arrives inside a finalizer."""
 
 import sys
-import time
 
 import pytest
 from support.eventually import eventually
 
 import mobula
+from mobula._session.process import current, process
 from mobula.exceptions import TaskCancelledError
 
 pytestmark = pytest.mark.usefixtures("node")
@@ -22,14 +22,22 @@ def cancel_when_ready(task, directory):
     return (directory / "outcome").read_text()
 
 
+def wait_for_interrupt():
+    eventually(lambda: False, "an interrupt")
+
+
+def repeat_cancellation():
+    """Delivers the running task's cancellation again. It raises at once if the worker interrupts the task twice."""
+    process.session.work.cancel_again(current.get().handle)
+
+
 def slow_to_free(directory):
     """Returns a class whose finalizer waits for an interrupt."""
 
     class SlowToFree:
         def __del__(self):
             (directory / "ready").touch()
-            while True:
-                time.sleep(0.01)
+            wait_for_interrupt()
 
     return SlowToFree
 
@@ -43,10 +51,9 @@ def test_a_task_that_is_cancelled_inside_finalizers_is_interrupted_once(tmp_path
         try:
             for _ in range(finalizers):
                 kind()
-            while True:
-                time.sleep(0.01)
+            wait_for_interrupt()
         except KeyboardInterrupt:
-            time.sleep(0.1)  # A second interrupt would end this clean-up.
+            repeat_cancellation()
             (tmp_path / "outcome").write_text("cleaned up")
             raise
 
@@ -63,7 +70,7 @@ def test_a_generator_that_is_closed_at_its_next_item_is_not_interrupted_again(tm
             while True:
                 yield 0
         finally:
-            time.sleep(0.1)
+            repeat_cancellation()
             (tmp_path / "outcome").write_text("cleaned up")
 
     assert cancel_when_ready(work, tmp_path) == "cleaned up"
@@ -77,10 +84,10 @@ def test_a_task_without_a_hook_is_interrupted(tmp_path):
         sys.unraisablehook = None
         try:
             kind()
-            while True:
-                time.sleep(0.01)
-        finally:
+            wait_for_interrupt()
+        except KeyboardInterrupt:
             (tmp_path / "outcome").write_text("cleaned up")
+            raise
 
     assert cancel_when_ready(work, tmp_path) == "cleaned up"
 
@@ -98,11 +105,10 @@ def test_the_hook_of_a_program_gets_all_reports_but_that_of_the_cancellation(tmp
         sys.unraisablehook = lambda report: reports.append(report.exc_type.__name__)
         try:
             kind()
-            while True:
-                time.sleep(0.01)
+            wait_for_interrupt()
         finally:
             Faulty()
-            time.sleep(0.1)
+            repeat_cancellation()
             (tmp_path / "outcome").write_text(" ".join(reports))
 
     assert cancel_when_ready(work, tmp_path) == "KeyboardInterrupt"
