@@ -34,7 +34,7 @@ class _Thread:
 
     @property
     def started(self) -> bool:
-        """Whether start was called."""
+        """Whether start was called. A call that was interrupted before the thread existed does not count."""
         return self._thread is not None
 
     def start(self) -> None:
