@@ -10,8 +10,8 @@ import (
 
 	"github.com/mobula-dev/mobula/agent/gpu"
 	"github.com/mobula-dev/mobula/internal/accelerator"
-	"github.com/mobula-dev/mobula/nodemanager/oom"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
+	"github.com/mobula-dev/mobula/nodemanager/system/oom"
 )
 
 // acceleratorPrefix, followed by an accelerator type, names the custom resource of a node that has such accelerators.

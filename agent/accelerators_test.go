@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/agent/gpu"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
 )
 
 func newTestHead(cfg Config) *Agent { return &Agent{cfg: cfg, log: slog.New(slog.DiscardHandler)} }

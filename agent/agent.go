@@ -44,11 +44,11 @@ import (
 	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/registry"
 	"github.com/mobula-dev/mobula/internal/telemetry"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/oom"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
-	"github.com/mobula-dev/mobula/nodemanager/service"
-	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/service"
+	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
+	"github.com/mobula-dev/mobula/nodemanager/system/oom"
+	"github.com/mobula-dev/mobula/nodemanager/system/stateapi"
 )
 
 // Config configures an Agent. Every field except Dir has a usable zero value.

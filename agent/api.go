@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/agent/authz"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 )
 
 // tokenKey is the gRPC metadata key for the token. The value is "Bearer " followed by the token in hexadecimal.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/nodemanager/system/stateapi"
 )
 
 var quiet = slog.New(slog.DiscardHandler)

@@ -12,9 +12,9 @@ import (
 	"github.com/mobula-dev/mobula/controlplane"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/registry"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/service"
-	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/service"
+	"github.com/mobula-dev/mobula/nodemanager/system/stateapi"
 )
 
 // Join says which cluster a node joins.

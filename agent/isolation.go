@@ -12,7 +12,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/cgroup"
 	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/platform"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
 // IsolationVariable is the environment variable that turns resource isolation on if it is "1".

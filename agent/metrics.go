@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/nodemanager/system/stateapi"
 )
 
 // metricsName is the directory in which programs publish their metrics while metrics are served.

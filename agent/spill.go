@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"os"
 
-	"github.com/mobula-dev/mobula/nodemanager/spill"
+	"github.com/mobula-dev/mobula/nodemanager/system/spill"
 )
 
 // SpillCandidates returns the directories of which a node without a SpillDir uses the first that is on a disk.

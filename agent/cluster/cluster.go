@@ -41,9 +41,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/platform"
 	"github.com/mobula-dev/mobula/internal/registry"
 	clusternode "github.com/mobula-dev/mobula/nodemanager/cluster"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/service"
-	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/service"
+	"github.com/mobula-dev/mobula/nodemanager/system/stateapi"
 )
 
 // DefaultPort is the port that a node prefers if its address names none.

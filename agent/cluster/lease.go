@@ -16,7 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/transport"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	"github.com/mobula-dev/mobula/internal/lease"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
 // configuredLease returns the lease that a node's configuration or environment asks for, or 0.

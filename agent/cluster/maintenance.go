@@ -14,8 +14,8 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/replica"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	clusternode "github.com/mobula-dev/mobula/nodemanager/cluster"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/service"
 )
 
 // MaxShards is the maximum number of shards in a control plane.

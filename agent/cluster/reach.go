@@ -19,7 +19,7 @@ import (
 
 	"github.com/mobula-dev/mobula/agent/transport"
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
 const (

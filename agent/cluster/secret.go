@@ -14,7 +14,7 @@ import (
 	clusterv1 "github.com/mobula-dev/mobula/gen/mobula/cluster/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/raytoken"
-	"github.com/mobula-dev/mobula/nodemanager/stateapi"
+	"github.com/mobula-dev/mobula/nodemanager/system/stateapi"
 )
 
 // checkSecret rejects a shared secret that is easy to guess, and an empty one that was not asked for.

@@ -15,7 +15,7 @@ import (
 	"github.com/mobula-dev/mobula/agent/transport"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
 // setVersion gives a node a certificate with another protocol version, for its next connections.

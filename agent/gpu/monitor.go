@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/mobula-dev/mobula/nodemanager/activity"
+	"github.com/mobula-dev/mobula/nodemanager/pure/activity"
 )
 
 // Monitor says how to ask nvidia-smi for the load of a node's GPUs, and reads the answer.

@@ -1,5 +1,5 @@
 // Package snapshot copies a job's working directory into its node's directory. Other nodes fetch the copy from there
-// (see nodemanager/artifact).
+// (see nodemanager/system/artifact).
 package snapshot
 
 import (

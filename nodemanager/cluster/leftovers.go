@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/mobula-dev/mobula/nodemanager/service"
+	"github.com/mobula-dev/mobula/nodemanager/node/service"
 )
 
 // Leftovers describes what the node still has of any job. It is empty if nothing is left. The simulator calls it.

@@ -7,16 +7,16 @@ import (
 	"net"
 
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
-	"github.com/mobula-dev/mobula/nodemanager/channel"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/checkpointfiles"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/recovery"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/service"
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/service"
+	"github.com/mobula-dev/mobula/nodemanager/system/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/system/channel"
+	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
 
 // Node is a node manager with a cluster: it may have peers, and may keep its work when it stops. Its methods may

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
 // jobPort implements kernel.JobPort. It only passes each call to the components that it concerns.

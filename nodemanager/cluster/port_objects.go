@@ -2,8 +2,8 @@ package cluster
 
 import (
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
 
 // objectPort implements kernel.ObjectPort. It only passes each call to the components that it concerns.

@@ -2,8 +2,8 @@ package cluster
 
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
 )
 
 // placementPort implements kernel.PlacementPort. A group has a record only if it can outlive the node, or have bundles

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/orphan"
+	"github.com/mobula-dev/mobula/nodemanager/pure/orphan"
 )
 
 // borrowedResults returns the summary of an actor that holds the results of n tasks of eight processes on a peer.

@@ -1,6 +1,6 @@
 package cluster
 
-import "github.com/mobula-dev/mobula/nodemanager/orphan"
+import "github.com/mobula-dev/mobula/nodemanager/pure/orphan"
 
 // watchOrphans searches whenever a sweep has questions, until the node closes.
 func (sr *unreachableSearch) watchOrphans() {

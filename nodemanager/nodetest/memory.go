@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/machine"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/oom"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/system/oom"
 )
 
 // FakeMemory is an oom.Source whose figures the test sets.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/takeover"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/runtimeenv"
-	"github.com/mobula-dev/mobula/nodemanager/workerpool"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/system/runtimeenv"
+	"github.com/mobula-dev/mobula/nodemanager/system/workerpool"
 )
 
 // Procs is a fake worker pool. A process that the node stops or kills exits at once, unless Stubborn is set.

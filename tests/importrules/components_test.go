@@ -168,7 +168,7 @@ func nodeManager(t *testing.T) *nodeCode {
 		withComponents[component.Obj().Pkg().Name()] = true
 	}
 	for _, p := range loaded {
-		if !withComponents[p.Name] && p.Name != "runtimeenv" {
+		if !withComponents[p.Name] {
 			t.Fatalf("no component of package %s was found", p.Name)
 		}
 	}

@@ -5,36 +5,14 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
 )
 
-// nodePackages lists the packages of the node manager, lowest first, with those among them that each one may import.
-// docs/ARCHITECTURE.md draws them. The compiler refuses only a cycle, so it would accept some imports that are missing
-// here.
-var nodePackages = []struct{ dir, imports string }{
-	{"nodemanager/runtimeenv", ""},
-	{"nodemanager/kernel", "runtimeenv"},
-	{"nodemanager/objects", "runtimeenv kernel"},
-	{"nodemanager/workers", "runtimeenv kernel"},
-	{"nodemanager/observation", "kernel workers"},
-	{"nodemanager/execution", "runtimeenv kernel objects workers observation"},
-	{"nodemanager/view", "runtimeenv kernel objects workers observation execution"},
-	{"nodemanager/checkpoints", "kernel objects execution"},
-	{"nodemanager/service", "runtimeenv kernel objects workers observation execution view checkpoints"},
-	{"nodemanager/cluster/peers", "runtimeenv kernel objects workers execution"},
-	{"nodemanager/cluster/remoteobjects", "runtimeenv kernel objects workers execution peers"},
-	{"nodemanager/cluster/forward", "runtimeenv kernel objects workers observation execution peers remoteobjects"},
-	{"nodemanager/cluster/recovery", "runtimeenv kernel objects workers execution peers remoteobjects forward"},
-	{"nodemanager/cluster/checkpointfiles", "kernel peers remoteobjects"},
-	{
-		"nodemanager/cluster",
-		"runtimeenv kernel objects workers execution service peers remoteobjects forward recovery checkpointfiles",
-	},
-}
+// nodeLayers lists the layers of the node manager from top to bottom. docs/ARCHITECTURE.md draws them.
+var nodeLayers = []string{"nodemanager/cluster", "nodemanager/node", "nodemanager/system", "nodemanager/pure"}
 
 // nodeTestDir has the harness with which the tests of these packages start nodes.
 const nodeTestDir = "nodemanager/nodetest"
@@ -42,36 +20,34 @@ const nodeTestDir = "nodemanager/nodetest"
 // packageLinesMax is how many lines one of these packages may have, without its tests.
 const packageLinesMax = 9000
 
-// nodeDirs returns the directories of nodePackages.
-func nodeDirs() (dirs []string) {
-	for _, p := range nodePackages {
-		dirs = append(dirs, p.dir)
-	}
-	return dirs
+// nodeLayerOf returns the index in nodeLayers of the layer that holds dir, or -1 if no layer does.
+func nodeLayerOf(dir string) int {
+	return slices.IndexFunc(nodeLayers, func(layer string) bool { return within(dir, layer) })
 }
 
-// nodeImportsFollowTable also keeps the state machines and the other packages below nodemanager from importing a
-// package of the table, because they have no row.
-func nodeImportsFollowTable(m *module) []string {
+func nodeLayersImportDownwards(m *module) []string {
 	var bad []string
-	dirs := nodeDirs()
 	for _, f := range m.files {
-		if f.test || !within(f.dir, "nodemanager") || f.dir == nodeTestDir {
+		if !within(f.dir, "nodemanager") || f.dir == nodeTestDir {
 			continue
 		}
-		var allowed []string
-		if i := slices.Index(dirs, f.dir); i >= 0 {
-			allowed = strings.Fields(nodePackages[i].imports)
+		own := nodeLayerOf(f.dir)
+		if own < 0 {
+			bad = append(bad, f.path+" is in no layer of the node manager: see docs/ARCHITECTURE.md")
 		}
 		for _, dir := range f.local {
-			if slices.Contains(dirs, dir) && !slices.Contains(allowed, path.Base(dir)) {
-				bad = append(bad, fmt.Sprintf(
-					"%s imports %s, which nodePackages does not allow: see docs/internals/node-manager.md", f.path, dir,
-				))
+			if imported := nodeLayerOf(dir); !f.test && imported >= 0 && imported < own {
+				bad = append(bad, fmt.Sprintf("%s imports %s, which is on a higher layer", f.path, dir))
 			}
 		}
 	}
 	return bad
+}
+
+// nodeDirs returns the directories of the packages that share the node's lock.
+func nodeDirs() []string {
+	m, _ := load(os.DirFS(moduleRoot))
+	return slices.DeleteFunc(m.dirs, func(dir string) bool { return !withinAny(dir, nodeLayers[:2]...) })
 }
 
 // misfitPackages returns one sentence for each of dirs that is too long, or has no code.

@@ -19,7 +19,7 @@ type rule struct {
 var rules = []rule{
 	{"control plane and node manager meet only through gen", meetOnlyThroughGen},
 	{"imports run one way", importsRunOneWay},
-	{"the node manager's packages import only what their table allows", nodeImportsFollowTable},
+	{"a layer of the node manager imports no higher layer", nodeLayersImportDownwards},
 	{"a service imports only the Go client, gen and internal", servicesStayOutside},
 	{"pure packages import only pure packages", pure},
 	{"the Go client links the node role in one file", clientLinksNodeOnce},
@@ -105,14 +105,9 @@ func servicesStayOutside(m *module) []string {
 
 // pureDirs hold state machines and models that take events in and give effects out.
 var pureDirs = []string{
-	"controlplane/state", "controlplane/placement", "nodemanager/lifecycle", "nodemanager/scheduler",
-	"nodemanager/resource",
-	"nodemanager/activity", "nodemanager/objectpull", "nodemanager/ownership", "nodemanager/ownertransfer",
-	"nodemanager/peerref", "nodemanager/reconstruction", "nodemanager/errorreason", "codegen/model",
-	"internal/actorfiles", "nodemanager/durability",
-	"nodemanager/standby", "nodemanager/bundleplan", "nodemanager/orphan", "services/jobs/submission",
-	"services/gateway/internal/resume", "services/autoscaler/decision", "internal/accelerator",
-	"internal/keyspace", "internal/option", "nodemanager/victim",
+	"nodemanager/pure", "controlplane/state", "controlplane/placement", "codegen/model", "services/jobs/submission",
+	"services/gateway/internal/resume", "services/autoscaler/decision", "internal/accelerator", "internal/actorfiles",
+	"internal/keyspace", "internal/option",
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.

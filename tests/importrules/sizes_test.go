@@ -21,19 +21,19 @@ const methodsMax = 60
 // methodLimits holds the exceptions to methodsMax. Node only assembles, and router only routes. The pure state machines
 // have a method for every event.
 var methodLimits = map[string]int{
-	"nodemanager/service.Node":        40,
-	"nodemanager/service.router":      40,
-	"nodemanager/cluster.Node":        40,
-	"nodemanager/scheduler.Scheduler": 110,
-	"nodemanager/lifecycle.Machine":   110,
-	"nodemanager/objectstore.Store":   110,
-	"controlplane/state.State":        110,
+	"nodemanager/node/service.Node":        40,
+	"nodemanager/node/service.router":      40,
+	"nodemanager/cluster.Node":             40,
+	"nodemanager/pure/scheduler.Scheduler": 110,
+	"nodemanager/pure/lifecycle.Machine":   110,
+	"nodemanager/system/objectstore.Store": 110,
+	"controlplane/state.State":             110,
 }
 
 // fieldLimits holds the records that many components share. What one component keeps in such a record belongs in one
 // struct field.
 var fieldLimits = map[string]int{
-	"nodemanager/kernel.Job": 20, "nodemanager/kernel.Actor": 20, "nodemanager/kernel.Template": 20,
+	"nodemanager/node/kernel.Job": 20, "nodemanager/node/kernel.Actor": 20, "nodemanager/node/kernel.Template": 20,
 }
 
 // typeSize describes a named type. A method that is declared for several platforms counts once.
@@ -190,17 +190,17 @@ func TestLargeTypesAreFound(t *testing.T) {
 	}
 	got := measureTypes(t, fstest.MapFS{
 		"go.mod": {Data: []byte("module example.com/m\n")},
-		"nodemanager/service/a.go": source("type Node struct{ *base; *kernel.Shared }", withMethods("Node", 39),
+		"nodemanager/node/service/a.go": source("type Node struct{ *base; *kernel.Shared }", withMethods("Node", 39),
 			withMethods("base", 1), withMethods("fits", 60)),
-		"nodemanager/service/a_darwin.go": source(withMethods("fits", 60), withMethods("large", 61)),
-		"nodemanager/service/a_test.go":   source(withMethods("fake", 61)),
-		"nodemanager/kernel/job.go":       source("type Job struct{", strings.Repeat("_, _, _ int\n", 7), "}"),
-		"nodemanager/kernel/shared.go":    source(withMethods("Shared", 1)),
+		"nodemanager/node/service/a_darwin.go": source(withMethods("fits", 60), withMethods("large", 61)),
+		"nodemanager/node/service/a_test.go":   source(withMethods("fake", 61)),
+		"nodemanager/node/kernel/job.go":       source("type Job struct{", strings.Repeat("_, _, _ int\n", 7), "}"),
+		"nodemanager/node/kernel/shared.go":    source(withMethods("Shared", 1)),
 	}).oversized()
 	want := []string{
-		"nodemanager/kernel.Job has 21 fields, and may have 20",
-		"nodemanager/service.Node has 41 methods, and may have 40",
-		"nodemanager/service.large has 61 methods, and may have 60",
+		"nodemanager/node/kernel.Job has 21 fields, and may have 20",
+		"nodemanager/node/service.Node has 41 methods, and may have 40",
+		"nodemanager/node/service.large has 61 methods, and may have 60",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

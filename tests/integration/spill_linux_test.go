@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
-	"github.com/mobula-dev/mobula/nodemanager/objectstore"
+	"github.com/mobula-dev/mobula/nodemanager/system/objectstore"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/framework/long"
 	"github.com/mobula-dev/mobula/tests/framework/wait"

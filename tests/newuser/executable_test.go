@@ -25,7 +25,9 @@ const (
 )
 
 // notEmbedded lists the folders below nodemanager that an embedded node never runs.
-var notEmbedded = []string{"bundleplan", "channel", "cluster", "nodetest", "objectpull", "ownertransfer", "standby"}
+var notEmbedded = []string{
+	"cluster", "nodetest", "system/channel", "pure/bundleplan", "pure/objectpull", "pure/ownertransfer", "pure/standby",
+}
 
 // linkedPackages returns the packages that a small program links, without those of the standard library.
 func linkedPackages(t *testing.T) []string {
@@ -44,7 +46,7 @@ func TestAProgramLinksNothingOfTheCluster(t *testing.T) {
 	t.Parallel()
 	const nodeManager = "github.com/mobula-dev/mobula/nodemanager/"
 	linked := linkedPackages(t)
-	if !slices.Contains(linked, nodeManager+"service") {
+	if !slices.Contains(linked, nodeManager+"node/service") {
 		t.Fatalf("the program has no embedded node: it links %q", linked)
 	}
 	for _, folder := range notEmbedded {

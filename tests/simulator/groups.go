@@ -7,7 +7,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 

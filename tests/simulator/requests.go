@@ -5,7 +5,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 

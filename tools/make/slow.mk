@@ -153,7 +153,7 @@ portable-test-libraries: python .venv-libraries/built portable-build ## Do the s
 portable-test-go: $(GO_TEST_NEEDS) portable-build ## Do the same for Go. tests/integration/testdata/not-portable.txt lists the tests that are left out.
 	@skip=$$(awk '/^Test/ { print "^" $$1 "$$" }' tests/integration/testdata/not-portable.txt | paste -sd'|'); \
 	$(subst gotestsum,MOBULA_TEST_BINARY=$(PORTABLE_BINARY) $(WITHOUT_LINUX) gotestsum,$(GO_TEST)) -skip "$$skip" \
-	  ./tests/integration ./clients/go/mobula ./internal/segment ./internal/wire ./nodemanager/workerpool
+	  ./tests/integration ./clients/go/mobula ./internal/segment ./internal/wire ./nodemanager/system/workerpool
 
 .PHONY: portable-test-typescript
 portable-test-typescript: python typescript portable-build ## Do the same for TypeScript.

@@ -120,7 +120,7 @@ def test_the_stage_of_a_go_package_depends_on_all_that_its_tests_import(rules, p
     ("path", "runs", "left_out"),
     [
         (
-            "nodemanager/service/node.go",
+            "nodemanager/node/service/node.go",
             {"test", "race-test", "libraries-test", "lint", "kubernetes-test"},
             {"dashboard-lint", "simulation-1"},
         ),

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
+	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/actorfiles"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
+	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
 
 // file identifies the file of one state.

@@ -7,8 +7,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
-	"github.com/mobula-dev/mobula/nodemanager/durability"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/durability"
 )
 
 const (

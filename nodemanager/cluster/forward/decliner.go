@@ -2,9 +2,9 @@ package forward
 
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
 )
 
 // decliner returns the tasks that a peer has forwarded to this node, and that have not started here. Spillback decides

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
 )
 
 // forwarding is the state of spillback on one link, in both directions.

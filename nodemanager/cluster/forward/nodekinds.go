@@ -8,7 +8,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/accelerator"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
 )
 
 // NodeKinds says which live nodes have accelerators.

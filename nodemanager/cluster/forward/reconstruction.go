@@ -8,12 +8,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/errorreason"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/objects"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/objects"
+	"github.com/mobula-dev/mobula/nodemanager/pure/errorreason"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/reconstruction"
 )
 
 // Reconstructor carries out lineage reconstruction: it runs a task again when a result is lost with the node that

@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/nodetest"
-	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
+	"github.com/mobula-dev/mobula/nodemanager/pure/reconstruction"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 

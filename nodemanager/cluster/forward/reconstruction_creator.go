@@ -3,9 +3,9 @@ package forward
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/errorreason"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/errorreason"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
 
 // A node that no longer has the handle of another node's actor asks the actor's creator where to repeat its calls. The

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/errorvalue"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/objects"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/reconstruction"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/objects"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/reconstruction"
 )
 
 // If the node of a running stream is lost, the stream is retried and yields its items again. The items that were stored

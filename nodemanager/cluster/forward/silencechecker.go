@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
 // silenceChecker keeps SPREAD from sending tasks to a machine that has fallen silent. Other tasks go to a peer only

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
 // A peer usually gets more tasks than it runs at once, so that no worker waits for the network. It does not report the

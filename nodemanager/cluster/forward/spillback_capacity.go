@@ -6,10 +6,10 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/wire"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/scheduler"
-	"github.com/mobula-dev/mobula/nodemanager/standby"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/pure/standby"
 )
 
 // In a capacity report, a node tells a peer how many tasks of a template it accepts. A report reserves nothing. Further

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
 )
 
 // A peer accepts more tasks than it can run at once, judging by the run times of earlier tasks. If the tasks take

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/scheduler"
-	"github.com/mobula-dev/mobula/nodemanager/standby"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/pure/standby"
 )
 
 // A node on which several jobs or priorities compete accepts standby tasks beyond its free capacity. They wait in its

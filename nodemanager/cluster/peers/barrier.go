@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/objects"
-	"github.com/mobula-dev/mobula/nodemanager/recorder"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/objects"
+	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
 // Barrier holds back the frames of a session until the control plane has committed the commands that were queued

@@ -2,8 +2,8 @@ package peers
 
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/channel"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/system/channel"
 )
 
 func ChannelOf(l *kernel.Link) *channel.Channel { return transportOf(l).channel }

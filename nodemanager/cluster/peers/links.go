@@ -10,12 +10,12 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
-	"github.com/mobula-dev/mobula/nodemanager/channel"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/objects"
-	"github.com/mobula-dev/mobula/nodemanager/peerref"
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/objects"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/system/channel"
+	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
 
 // Links opens links to other nodes, sends queries over them, and closes the links to nodes that are declared dead.

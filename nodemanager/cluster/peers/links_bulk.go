@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
+	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
 
 // bulkClient reads values from a node to which there may be no link. It closes its connections while it is not used.

@@ -5,10 +5,10 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
-	"github.com/mobula-dev/mobula/nodemanager/channel"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/system/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/system/channel"
 )
 
 // Server accepts the links that peers open. It brings their jobs to this node, and copies the programs of those

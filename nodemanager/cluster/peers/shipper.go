@@ -11,9 +11,9 @@ import (
 	"sync"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/runtimeenv"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/system/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/system/runtimeenv"
 )
 
 // Shipper copies code that a template names by its path from the driver's node to the node that needs it. That is

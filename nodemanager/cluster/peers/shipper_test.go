@@ -10,9 +10,9 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/nodetest"
-	"github.com/mobula-dev/mobula/nodemanager/runtimeenv"
+	"github.com/mobula-dev/mobula/nodemanager/system/runtimeenv"
 )
 
 // openApart starts two nodes that store files, each in its own directory.

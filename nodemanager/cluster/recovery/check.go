@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownertransfer"
 )
 
 // Check verifies the transfers that are under way, and the state of every borrowed object. These invariants hold at the

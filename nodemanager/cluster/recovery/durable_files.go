@@ -17,10 +17,10 @@ import (
 	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
-	"github.com/mobula-dev/mobula/nodemanager/artifact"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/recorder"
-	"github.com/mobula-dev/mobula/nodemanager/workers"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/workers"
+	"github.com/mobula-dev/mobula/nodemanager/system/artifact"
+	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
 const (

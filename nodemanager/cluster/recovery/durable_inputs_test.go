@@ -21,7 +21,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/recovery"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/nodetest"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )

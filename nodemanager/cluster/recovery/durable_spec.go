@@ -12,10 +12,10 @@ import (
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/interpreter"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/peerref"
-	"github.com/mobula-dev/mobula/nodemanager/runtimeenv"
-	"github.com/mobula-dev/mobula/nodemanager/workers"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/workers"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/system/runtimeenv"
 )
 
 // ownerlessActor is the decoded spec of a durable actor (a mobulav1.DetachedActor).

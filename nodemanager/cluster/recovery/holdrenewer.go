@@ -8,12 +8,12 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/objects"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
-	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/objects"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
 )
 
 // redirectsMax is how often one renewal follows a node's advice to ask its upstream.

@@ -10,11 +10,11 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/lifecycle"
-	"github.com/mobula-dev/mobula/nodemanager/objects"
-	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/objects"
+	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
 )
 
 // HostFinder follows the actors that this node owns after the link to their host has closed (ADR 18). A closed link

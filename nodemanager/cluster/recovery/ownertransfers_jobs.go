@@ -2,8 +2,8 @@ package recovery
 
 import (
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
 
 // A borrowed handle belongs to the job that has brought it to this node. Other jobs may use it for longer.

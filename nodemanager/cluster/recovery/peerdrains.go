@@ -8,8 +8,8 @@ import (
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
-	"github.com/mobula-dev/mobula/nodemanager/execution"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/execution"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
 // drainPullsMax is how many values a node pulls from a draining peer at a time.

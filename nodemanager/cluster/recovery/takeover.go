@@ -8,10 +8,10 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/peerref"
-	"github.com/mobula-dev/mobula/nodemanager/recorder"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
 // Only a node that has a job can run the job's tasks and actors again. If a holder of their refs lacks the job, it asks

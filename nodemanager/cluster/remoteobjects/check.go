@@ -3,9 +3,9 @@ package remoteobjects
 import (
 	"fmt"
 
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/objectpull"
-	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/objectpull"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownertransfer"
 )
 
 // Check compares the tracked values with the directory and with the remote objects. They agree at the end of every

@@ -1,8 +1,8 @@
 package remoteobjects
 
 import (
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownertransfer"
 )
 
 func RecordsOf(j *kernel.Job) *ownertransfer.Records { return &lineageOf(j).records }

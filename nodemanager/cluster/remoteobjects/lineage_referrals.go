@@ -2,8 +2,8 @@ package remoteobjects
 
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
 )
 
 // A node that has taken a large value over with its copy has no spec to record. Its record is a referral instead, which

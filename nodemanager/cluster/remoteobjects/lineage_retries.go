@@ -5,9 +5,9 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/ownertransfer"
-	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownertransfer"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
 )
 
 // A new owner runs a task again from its lineage record, so that record counts the task's attempts.

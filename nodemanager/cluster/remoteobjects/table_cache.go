@@ -3,8 +3,8 @@ package remoteobjects
 import (
 	"time"
 
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
 
 // The bytes of a borrowed object stay in the object store for a while after the object is freed, as a cached copy. If a

@@ -6,10 +6,10 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/objects"
-	"github.com/mobula-dev/mobula/nodemanager/ownership"
-	"github.com/mobula-dev/mobula/nodemanager/peerref"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/objects"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
 )
 
 // Every ref travels with the name of its owner, in a notice before the frame that has the ref. See lenders.go.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
+	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
 )
 
 // Evolution Strategies estimates the gradient of a loss from random perturbations of the parameters. The driver sends

@@ -26,12 +26,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
 	clusternode "github.com/mobula-dev/mobula/nodemanager/cluster"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/oom"
-	"github.com/mobula-dev/mobula/nodemanager/resource"
-	"github.com/mobula-dev/mobula/nodemanager/service"
-	"github.com/mobula-dev/mobula/nodemanager/workerpool"
-	"github.com/mobula-dev/mobula/nodemanager/workers"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/service"
+	"github.com/mobula-dev/mobula/nodemanager/node/workers"
+	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
+	"github.com/mobula-dev/mobula/nodemanager/system/oom"
+	"github.com/mobula-dev/mobula/nodemanager/system/workerpool"
 )
 
 const (

@@ -16,9 +16,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/takeover"
-	"github.com/mobula-dev/mobula/nodemanager/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/workerpool"
-	"github.com/mobula-dev/mobula/nodemanager/workers"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/node/workers"
+	"github.com/mobula-dev/mobula/nodemanager/system/workerpool"
 )
 
 // pool starts the simulated workers of a node.

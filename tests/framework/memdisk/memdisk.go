@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/mobula-dev/mobula/nodemanager/transfer"
+	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
 
 // Disk is a kernel.CheckpointDisk. The zero value is empty.

@@ -70,11 +70,11 @@ var reverts = []revert{
 // durableReverts are found by the seeds whose actors have the option durable.
 var durableReverts = []revert{
 	{
-		"a durable call is answered only after its commit", "nodemanager/checkpoints/committer_commit.go",
+		"a durable call is answered only after its commit", "nodemanager/node/checkpoints/committer_commit.go",
 		"\t\tcm.send(in, m)\n\t\treturn\n", "\t\tcm.onCommitted(in)\n\t\treturn\n",
 	},
 	{
-		"a durable call that is retried does not run again", "nodemanager/checkpoints/calls.go",
+		"a durable call that is retried does not run again", "nodemanager/node/checkpoints/calls.go",
 		"\tcase verdict == durability.Run:\n", "\tcase verdict != durability.Forgotten:\n",
 	},
 }

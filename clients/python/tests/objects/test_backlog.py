@@ -1,5 +1,5 @@
-"""More small values than a connection can buffer, which is 256 MiB. nodemanager/objects/answers_test.go tests the same
-with small limits.
+"""More small values than a connection can buffer, which is 256 MiB. nodemanager/node/objects/answers_test.go tests the
+same with small limits.
 """
 
 from __future__ import annotations

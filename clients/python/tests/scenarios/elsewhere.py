@@ -5,10 +5,10 @@ from __future__ import annotations
 _PYTHON = "clients/python/tests/"
 _ERRORS = _PYTHON + "conformance/test_errors.py::"
 _GO = "tests/integration::"
-_OBJECTS = "nodemanager/objects::"
+_OBJECTS = "nodemanager/node/objects::"
 _REMOTE_OBJECTS = "nodemanager/cluster/remoteobjects::"
-_WORKERS = "nodemanager/workers::"
-_OWNERSHIP = "nodemanager/ownership::"
+_WORKERS = "nodemanager/node/workers::"
+_OWNERSHIP = "nodemanager/pure/ownership::"
 _COMMAND = "cmd/mobula::"
 
 ELSEWHERE: dict[str, tuple[str, ...]] = {
@@ -100,7 +100,7 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         "A task that is killed for lack of memory has a separate retry budget.",
     ),
     "M03": (
-        "nodemanager/victim::TestTheRulesChooseTheRightVictim",
+        "nodemanager/pure/victim::TestTheRulesChooseTheRightVictim",
         "The memory monitor kills retriable work first, and among equals the newest.",
     ),
     "M05": (
@@ -117,7 +117,7 @@ ELSEWHERE: dict[str, tuple[str, ...]] = {
         "Values of ten times the store's size are put and read back.",
     ),
     "M10": (
-        "nodemanager/objectstore::TestPinnedAndMemoryOnlyObjectsAreNotSpilled",
+        "nodemanager/system/objectstore::TestPinnedAndMemoryOnlyObjectsAreNotSpilled",
         "An object is not spilled while a process reads it.",
     ),
     "M11": (

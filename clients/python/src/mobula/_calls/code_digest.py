@@ -1,7 +1,7 @@
 """Digests of an actor class, with which ``get_if_exists`` tells that an existing actor runs other code.
 
 A digest must not depend on the folder, the process or the hash seed. So it covers code, and no value that was computed
-at run time. The node computes the digests of code that is given by name (nodemanager/codedigest).
+at run time. The node computes the digests of code that is given by name (nodemanager/system/codedigest).
 """
 
 from __future__ import annotations

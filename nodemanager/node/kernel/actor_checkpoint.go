@@ -1,0 +1,106 @@
+package kernel
+
+import (
+	"encoding/binary"
+	"hash/fnv"
+	"slices"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+)
+
+// CheckpointBytesMax is the size of the largest state that can be committed.
+const CheckpointBytesMax = 256 << 20 // limits.md: checkpointBytes
+
+// ActorCheckpoint is the state that an actor has saved.
+type ActorCheckpoint struct {
+	// Saved is the latest checkpoint whose bytes are on this node, or nil. With durable calls, it is a committed one.
+	Saved       *ownership.Object
+	Version     *mobulav1.CheckpointVersion // of Saved
+	Pulling     bool                        // the bytes of a newer checkpoint are being pulled
+	Next        *ownership.Object           // the checkpoint to pull after that, or nil
+	NextVersion *mobulav1.CheckpointVersion
+
+	safety        CheckpointSafety
+	currentFor    uint32 // the incarnation for which the control plane is known to have nothing newer than Saved
+	remoteDurable bool   // the record is that of a remote actor with the option durable
+}
+
+// CheckpointSafety says whether the latest checkpoint of an actor would survive the actor's node.
+type CheckpointSafety uint8
+
+const (
+	// CheckpointCommitted means that it would, or that there is no checkpoint.
+	CheckpointCommitted CheckpointSafety = iota
+	// CheckpointPending means that it is about to be committed.
+	CheckpointPending
+	// CheckpointRefused means that it could not be committed.
+	CheckpointRefused
+)
+
+// Safety says whether the latest checkpoint would survive this node.
+func (c *ActorCheckpoint) Safety() CheckpointSafety { return c.safety }
+
+// NoteSafety sets the result of Safety.
+func (c *ActorCheckpoint) NoteSafety(s CheckpointSafety) { c.safety = s }
+
+// IsCurrentFor reports whether an incarnation may start from Saved without a read of the control plane.
+func (c *ActorCheckpoint) IsCurrentFor(incarnation uint32) bool {
+	return incarnation == 1 || c.currentFor == incarnation
+}
+
+// NoteCurrentFor makes IsCurrentFor true for an incarnation.
+func (c *ActorCheckpoint) NoteCurrentFor(incarnation uint32) { c.currentFor = incarnation }
+
+// LearnDurable records whether a remote actor has the option durable, as its own node has reported.
+func (c *ActorCheckpoint) LearnDurable(durable bool) { c.remoteDurable = durable }
+
+// HasDurableCalls reports whether the actor has the option durable.
+func (a *Actor) HasDurableCalls() bool {
+	return a.Template.Options.GetDurable() || a.Checkpoint.remoteDurable
+}
+
+// repeatsRestart reports whether the actor may have a durable state, and its constructor has failed on this node for a
+// reason that can pass.
+func (a *Actor) repeatsRestart(e *mobulav1.ErrorValue) bool {
+	hasNoState := a.Checkpoint.Saved == nil && a.Checkpoint.IsCurrentFor(a.Incarnation())
+	if !a.HasDurableCalls() || hasNoState || a.IsAway() {
+		return false
+	}
+	if a.Creation.ForwardedHere() && a.CreationTask() == &a.Creation.Task && Declines(e) {
+		return false // The owner tries another node.
+	}
+	return slices.Contains([]mobulav1.ErrorKind{
+		mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE,
+		mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, mobulav1.ErrorKind_ERROR_KIND_WORKER_START,
+		mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
+		mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, mobulav1.ErrorKind_ERROR_KIND_INTERNAL,
+		mobulav1.ErrorKind_ERROR_KIND_STORE_FULL, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_DISK,
+	}, e.GetKind())
+}
+
+// OriginOf returns the origin of a call that a process of this node has made, and that is in flight. It returns nil
+// unless the actor has durable calls and the call may be retried.
+func OriginOf(sh *Shared, t *Task) *mobulav1.CallOrigin {
+	a, first := t.Target(), t.Original()
+	if !a.HasDurableCalls() || !t.MayRunAgain() {
+		return nil
+	}
+	var numbers [16]byte
+	binary.LittleEndian.PutUint64(numbers[:], sh.Config.Epoch)
+	binary.LittleEndian.PutUint64(numbers[8:], uint64(first.From.ID))
+	h := fnv.New64a()
+	_, _ = h.Write(sh.ID[:]) // A hash never fails.
+	_, _ = h.Write(numbers[:])
+	origin := &mobulav1.CallOrigin{Caller: h.Sum64(), SubmittedUnixNs: sh.Wall(first.Submitted)}
+	if a.AwaitsRetries() {
+		return origin
+	}
+	for _, call := range a.InFlight() { // The calls of one process are sent in their order.
+		if oldest := TaskBehind(call).Original(); oldest.From == first.From {
+			origin.AnsweredBeforeUnixNs = sh.Wall(oldest.Submitted)
+			break
+		}
+	}
+	return origin
+}
