@@ -36,7 +36,6 @@ linters:
     # Rules of the house.
     - errname # sentinels are ErrX, types are XError
     - forbidigo # the calls named below
-    - funlen # a function that nears 100 lines asks to be split
     - gochecknoinits # init does no work, save in generated files
     - godot # comments are sentences
     - intrange # for i := range n
@@ -76,10 +75,6 @@ linters:
           msg: log with slog, once, at the outermost owner
         - pattern: ^os\.Exit$
           msg: return an error; only main ends the process
-    funlen:
-      lines: 100
-      statements: -1
-      ignore-comments: true
     gocritic:
       enabled-tags: [diagnostic]
       enabled-checks:
@@ -164,9 +159,6 @@ linters:
         - name: errorf
         - name: exported
           arguments: [sayRepetitiveInsteadOfStutters]
-        - name: file-length-limit
-          # A file that nears 800 lines asks to be split.
-          arguments: [{max: 800}]
         - name: identical-branches
         - name: if-return
         - name: increment-decrement
@@ -210,7 +202,7 @@ linters:
       # Tests are long tables, write files that anyone may read, pick guessable numbers on purpose, and as helper processes print
       # and exit. Package nodetest has the helpers that the tests of several packages share.
       - path: _test\.go$|^nodemanager/nodetest/
-        linters: [forbidigo, funlen, gosec, unparam]
+        linters: [forbidigo, gosec, unparam]
       # "Freed: the object is gone." reads better in a list of values than a sentence with a verb would.
       - text: comment on exported const \w+ should be of the form
         linters: [revive]

@@ -138,16 +138,12 @@ func (c *nodeCode) foreignUses() (violations []string) {
 	return violations
 }
 
-// loadNodeManager type-checks the node manager once for all tests. The packages are loaded together, so a field is the
-// same object in all of them.
+// loadNodeManager type-checks the packages that share the node's lock, once for all tests. They are loaded together, so
+// a field is the same object in all of them.
 var loadNodeManager = sync.OnceValues(func() ([]*packages.Package, error) {
-	var patterns []string
-	for _, dir := range nodeDirs() {
-		patterns = append(patterns, "./"+dir)
-	}
 	return packages.Load(&packages.Config{
 		Dir: moduleRoot, Mode: packages.NeedName | packages.NeedSyntax | packages.NeedTypes | packages.NeedTypesInfo,
-	}, patterns...)
+	}, "./nodemanager/node/...", "./nodemanager/cluster/...")
 })
 
 // nodeManager returns the code of the real node manager.

@@ -17,6 +17,10 @@ lint: tools/buf/node_modules/.built .bin/lint.built ## Check the Go code and the
 	@$(BUF) format -d --exit-code
 	@tools/buf-breaking.sh "$(PROTO_BASE)" $(RELEASE_COMMITS)
 
+.PHONY: sizes
+sizes: ## Print the largest Go packages, files, functions and types.
+	@go run ./tools/sizes
+
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
 PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/portable tests/slurm examples tests/bench tests/languages \
   tools/api tools/coverage tools/docs tools/release tools/stages tools/workflows services/dashboard/web/test/programs
