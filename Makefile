@@ -13,7 +13,7 @@ VERSION ?= $(shell tools/version.sh)
 PYTHON ?= python3
 # The command that builds bin/mobula.
 GO_BUILD ?= go build
-# The stages or suites that `make check` or `make slow` runs. By default, it runs all of its stages.
+# The stages that `make check`, `make slow` or `make search` runs. By default, it runs all of its stages.
 STAGES ?=
 # Flags of the demo.
 DEMO_FLAGS ?=
@@ -32,7 +32,7 @@ export CGO_ENABLED := 0
 # defaults, as a user's program has them. $(1) are further flags.
 default-go = CGO_ENABLED= GOFLAGS="$(USER_GOFLAGS) $(1)"
 
-include $(addprefix tools/make/,setup.mk generate.mk lint.mk test.mk slow.mk simulator.mk coverage.mk aliases.mk bench.mk release.mk)
+include $(addprefix tools/make/,setup.mk generate.mk lint.mk test.mk components.mk compat.mk search.mk simulator.mk coverage.mk bench.mk release.mk)
 
 ##@ Main commands
 
@@ -48,7 +48,8 @@ Test:
   make python-test      test the Python client
   make typescript-test  test the TypeScript client
   make check            run the linters, the race detector and the rest of CI
-  make slow             run the slow suites, or those of STAGES='NAME ...'
+  make slow             run the long tests, and those with other software
+  make search           look for unknown faults for MINUTES=60
   make stress           repeat the tests of TEST=PATH under load
   make coverage         report which lines the quick tests do not run
 Develop:
@@ -103,7 +104,7 @@ check: ## Run the other stages of CI: linters, the race detector, and the tests 
 	@$(PYTHON) tools/stages/run.py $(or $(STAGES),check)
 
 .PHONY: slow
-slow: ## Run the slow suites, which take hours, except those that have passed on this commit. STAGES='NAME ...' chooses some.
+slow: ## Run the long tests and those with other software, which take hours, except those that have passed with the same inputs. STAGES='NAME ...' chooses some.
 	@$(PYTHON) tools/stages/run.py $(or $(STAGES),slow)
 
 .PHONY: clean

@@ -25,7 +25,7 @@ jobs:
           persist-credentials: false
       - id: list
         env:
-          SINCE: ${{ github.event.pull_request.base.sha }} # It is empty on main, where all stages run.
+          SINCE: ${{ github.event.pull_request.base.sha }} # It is empty on main, where all stages of CI run.
         run: |
           jobs=$(python3 tools/workflows/jobs.py --since "$SINCE")
           echo "jobs=$jobs" >>"$GITHUB_OUTPUT"

@@ -34,6 +34,4 @@ jobs:
         run: |
           brew install bash coreutils flock gnu-tar make
           printf '%s\n' "$(brew --prefix)"/opt/{coreutils,gnu-tar,make}/libexec/gnubin >>"$GITHUB_PATH"
-      - run: .ci/run ${SINCE:+--since="$SINCE"} demo portable-smoke-test
-        env:
-          SINCE: ${{ github.event.pull_request.base.sha }} # It is empty on main, where both stages run.
+      - run: .ci/run demo portable-smoke-test

@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - id: list
         run: |
-          stages=$(python3 tools/workflows/jobs.py --each slow online)
+          stages=$(python3 tools/workflows/jobs.py --each slow search online)
           echo "stages=$stages" >>"$GITHUB_OUTPUT"
 
   stage:
@@ -30,7 +30,7 @@ jobs:
       matrix:
         stage: ${{ fromJSON(needs.list.outputs.stages) }}
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 200
     container:
       image: golang:1.26-bookworm
       options: --init --privileged --shm-size=8g # The tests create namespaces.
@@ -41,6 +41,8 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/setup
       - run: .ci/run setup ${{ matrix.stage }}
+        env:
+          SHARE: ${{ startsWith(matrix.stage, 'search-') && 1200 || '' }} # The seconds of each search.
       - uses: actions/upload-artifact@v6
         if: failure()
         with:

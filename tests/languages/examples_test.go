@@ -121,7 +121,7 @@ func TestAWebServerInTypeScriptHasGoDraw(t *testing.T) {
 	}
 }
 
-// `make search-test` runs this example, because it needs torch.
+// `make service-load-test` runs this example, because it needs torch.
 func TestTheSearchServiceMatchesItsStubs(t *testing.T) {
 	t.Parallel()
 	_, env, python := setUp(t)

@@ -22,7 +22,7 @@ sizes: ## Print the largest Go packages, files, functions and types.
 	@go run ./tools/sizes
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
-PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/kubernetes tests/portable tests/slurm examples tests/bench tests/languages \
+PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/compat examples tests/bench tests/languages \
   tools/api tools/coverage tools/docs tools/release tools/stages tools/workflows services/dashboard/web/test/programs
 
 # TypeScript and JavaScript outside the two packages, which have configurations of their own. Stubs are left out.

@@ -6,7 +6,7 @@
 # Several stages run at the same time after `make setup`. So no target here may write a file that is already up to date.
 
 UV_VERSION := 0.13.15
-RAY_VERSION := 2.60.0
+RAY_VERSION := $(shell cat clients/python/tests/compat/ray-version.txt 2>/dev/null)
 WEB := services/dashboard/web
 
 export PATH := $(CURDIR)/.bin:$(PATH)
@@ -144,10 +144,8 @@ test-pins = tools/python-pins.sh test | grep -E '^($(1))=='
 	  aiobotocore==3.11.0 botocore==1.44.23 fsspec==2026.9.0 s3fs==2026.9.0)
 
 # The drivers of databases and the libraries of table formats take 500 MB, which only two slow stages need.
-.venv-sources/dependencies: $(PYTHON_LOCK) | .bin/uv.built
-	$(call python-environment,tools/python-pins.sh test, \
-	  deltalake==1.7.0 msgpack==1.2.4 pillow==13.0.0 pyiceberg==0.12.0 pyiceberg-core==0.10.1 pylance==15.0.0 sqlalchemy==2.1.10 \
-	  webdataset==1.0.2 mysql-connector-python==26.10.0 psycopg==3.3.11 psycopg-binary==3.3.11 psycopg2-binary==2.9.13 pymysql==1.2.4)
+.venv-sources/dependencies: clients/python/tests/compat/libraries/sources/requirements.txt $(PYTHON_LOCK) | .bin/uv.built
+	$(call python-environment,tools/python-pins.sh test,-r $<)
 
 # torch 2.2 needs NumPy 1.
 .PRECIOUS: .venv-torch-%/dependencies

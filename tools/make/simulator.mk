@@ -1,6 +1,7 @@
 ##@ The cluster simulator (docs/internals/simulator.md)
 
 SIMULATOR := bin/simulator/simulator.test
+FIRST_DURABLE_SEED := 1000000000001
 # These variables have other defaults in the simulation of the servers.
 SIMULATOR_SEED = $(if $(filter command line,$(origin SEED)),$(SEED),1)
 SIMULATOR_SEEDS = $(if $(filter command line,$(origin SEEDS)),$(SEEDS),$(1))
@@ -34,7 +35,7 @@ cluster-simulation: simulator-build ## Run whole clusters under seeded faults: [
 
 .PHONY: cluster-simulation-durable
 cluster-simulation-durable: simulator-build ## Run the seeds whose actors have the option durable: [SEEDS=2000] [PROCESSES=1] [EXPLAIN=TEXT].
-	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed=1000000000001 -seeds='$(call SIMULATOR_SEEDS,2000)' -processes='$(PROCESSES)' -explain "$$EXPLAIN"
+	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed=$(FIRST_DURABLE_SEED) -seeds='$(call SIMULATOR_SEEDS,2000)' -processes='$(PROCESSES)' -explain "$$EXPLAIN"
 
 .PHONY: cluster-simulation-fingerprints
 cluster-simulation-fingerprints: simulator-build ## Write a hash of each seed's run to bin/simulator/fingerprints.txt: [SEED=1] [SEEDS=1000].

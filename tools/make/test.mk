@@ -30,10 +30,10 @@ PARALLEL = -n $(TEST_JOBS) --dist loadfile
 # pytest-in runs the tests of the Python client in the environment $(1), with the variables $(2).
 # Hypothesis takes seconds to compute its tables of characters, so they stay in the environment, which .ci/run keeps.
 pytest-in = cd clients/python && $(WITH_BINARY) $(FAST_LINK) HYPOTHESIS_STORAGE_DIRECTORY="$(CURDIR)/$(1)/.hypothesis" $(2) ../../$(1)/bin/python $(PYTEST)
-CORE_ONLY := --ignore tests/libraries --ignore tests/installed
-# The mark `long` has two options, which clients/python/tests/support/tiers.py describes.
-IN_CI := long(ci=True)
-HEAVY := long(heavy=True)
+# The tests that python-test and libraries-test run, and the expression for their marks.
+CLIENT_TESTS ?=
+LIBRARY_TESTS ?= tests/libraries
+MARKS ?= not long
 
 # Node.js 24 calls fsync on the file of a report, which fails for /dev/null. With an empty JUNIT_REPORT, the scripts write no report.
 NODE_TEST = $(ALONE) $(WITH_BINARY) MOBULA_PYTHON="$(CURDIR)/.venv/bin/python" JUNIT_REPORT=$(if $(MOBULA_TEST_REPORTS),$(REPORT))
@@ -45,10 +45,10 @@ go-test-with = $(ALONE) MOBULA_TEST_BINARY="$(NODE_BINARY)" GORACE=atexit_sleep_
   --junitfile $(REPORT) -- $(CACHED_LINK) -count=1 -exec 'env GOGC=100' -vet=off -timeout 20m
 GO_TEST = $(call go-test-with,$(FAST_LINK))
 GO_DEFAULT_TEST = $(call go-test-with,$(call default-go,-ldflags=-w))
-GO_LONG_TEST = $(LONG) $(GO_DEFAULT_TEST)
+GO_LONG_TEST = $(LONG) $(GO_DEFAULT_TEST) -timeout 2h
 GO_TEST_NEEDS := python typescript .bin/gotestsum.built
-# The property tests draw the same examples in every run. Only `make slow` looks for new ones.
-unit go-test race-test: export RAPID_SEED ?= 1
+# The property tests draw the same examples in every run. Only `make search` looks for new ones.
+unit go-test race-test long-race-test: export RAPID_SEED ?= 1
 
 .PHONY: unit
 unit: ## Run the quick Go tests of PKG. It installs nothing.
@@ -73,7 +73,7 @@ race-test: $(GO_TEST_NEEDS) ## Run the quick Go tests of PKG under the race dete
 .PHONY: python-test
 python-test: python typescript ## Run the quick tests of the Python client.
 	@echo "==> pytest: $$(.venv/bin/python --version)"
-	@$(call pytest-in,.venv,$(NODE_OFFLINE)) $(PARALLEL) --no-loadscope-reorder $(call label,python)
+	@$(call pytest-in,.venv,$(NODE_OFFLINE)) $(PARALLEL) --no-loadscope-reorder -m '$(MARKS)' $(CLIENT_TESTS) $(call label,python)
 
 # The tests of the TypeScript client call this Go program.
 .PHONY: go-actors
@@ -87,7 +87,7 @@ typescript-test: python typescript go-actors ## Run the quick tests of the TypeS
 
 .PHONY: package-test
 package-test: python typescript ## Build the Python packages, check typed programs and the docs, and run Mobula with pip, Jupyter and Dask.
-	@$(call pytest-in,.venv) $(PARALLEL) -m '$(IN_CI)' $(CORE_ONLY)
+	@$(call pytest-in,.venv) $(PARALLEL) -m 'long(ci=True)'
 	@cd tools/release && ../../.venv/bin/python $(PYTEST) -p no:asyncio test_build.py
 
 .PHONY: npm-test
@@ -108,11 +108,11 @@ portable-build:
 
 .PHONY: portable-smoke-test
 portable-smoke-test: python typescript portable-build ## Run the first programs of all three languages on the back end for macOS, without Linux's own features.
-	@cd tests/portable && $(ALONE) $(NODE_OFFLINE) ../../.venv/bin/python $(PYTEST) -p no:asyncio
+	@cd tests/compat/portable && $(ALONE) $(NODE_OFFLINE) ../../../.venv/bin/python $(PYTEST) -p no:asyncio
 
 .PHONY: libraries-test
 libraries-test: python .venv-libraries/built .bin/minio.built ## Run the quick tests of Data, Train, Tune, Serve and RL, and the other tests that need torch.
-	@$(call pytest-in,.venv-libraries) $(PARALLEL) tests/libraries
+	@$(call pytest-in,.venv-libraries) $(PARALLEL) -m '$(MARKS)' $(LIBRARY_TESTS)
 
 .PHONY: dashboard-test
 dashboard-test: python $(WEB)/node_modules/.built ## Test the dashboard in a browser against real nodes. It needs chromium on PATH.
@@ -125,18 +125,18 @@ PYTHON_WITH_RAY := "$(or $(RAY_PYTHON),$(CURDIR)/.venv-ray-tests/bin/python)"
 
 .PHONY: ray-smoke-test
 ray-smoke-test: python .venv-libraries/built $(RAY_NEEDS) ## Run one case each of Ray's own libraries and of Ray's job client, and compare the API with Ray's.
-	@$(call pytest-in,.venv-libraries,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -n 2 -m '$(HEAVY)' \
-	  'tests/libraries/bridge/test_bridge_releases.py::test_library_works[$(basename $(RAY_VERSION))-processing]' \
-	  'tests/libraries/ray_api/test_ray_api.py::test_no_name_of_ray_is_left_out[$(basename $(RAY_VERSION))]' \
-	  tests/ray_clients/test_ray_jobs.py::test_the_client_submits_follows_stops_lists_and_deletes
+	@$(call pytest-in,.venv-libraries,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) -n 2 \
+	  'tests/compat/libraries/bridge/test_bridge_releases.py::test_library_works[$(basename $(RAY_VERSION))-processing]' \
+	  'tests/compat/libraries/ray_api/test_ray_api.py::test_no_name_of_ray_is_left_out[$(basename $(RAY_VERSION))]' \
+	  tests/compat/ray_clients/test_ray_jobs.py::test_the_client_submits_follows_stops_lists_and_deletes
 
 # upgrade-from runs tests with the mobula program of the commit $(1) as the earlier version.
-upgrade-from = $(MAKE) .bin/mobula-$(1).built; $(call pytest-in,.venv,MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(1)") -m '$(HEAVY)'
+upgrade-from = $(MAKE) .bin/mobula-$(1).built; $(call pytest-in,.venv,MOBULA_EARLIER_BINARY="$(CURDIR)/.bin/mobula-$(1)") -m long
 
 .PHONY: upgrade-smoke-test
 upgrade-smoke-test: python ## Restart a cluster of the previous release with the current program. It needs the git history.
 	@if [[ $$(git rev-parse --is-shallow-repository) == true ]]; then tools/skip.sh upgrade "the clone is shallow"; exit; fi; \
-	$(call upgrade-from,$(lastword $(RELEASE_COMMITS))) tests/cluster/test_upgrade.py
+	$(call upgrade-from,$(lastword $(RELEASE_COMMITS))) tests/upgrade
 
 .PHONY: stages-test
 stages-test: .venv/dependencies .bin/gotestsum.built tools/buf/node_modules/.built ## Test the runner of the stages, and the scripts that make uses.

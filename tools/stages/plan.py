@@ -1,13 +1,18 @@
-"""Reads the stages from .ci/stages.toml."""
+"""Reads the stages from .ci/stages.toml, and says on which files each depends.
+
+As a program, it prints the tests of one stage for make.
+"""
 
 from __future__ import annotations
 
 import enum
-import shlex
+import sys
 import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+
+from components import Components, matches
 
 
 class Queue(enum.StrEnum):
@@ -19,66 +24,121 @@ class Queue(enum.StrEnum):
     BACKGROUND = "background"
 
 
+class Kind(enum.StrEnum):
+    """Determines which changes run a stage. Each kind is a table of .ci/stages.toml."""
+
+    WHOLE = "whole"
+    QUICK = "quick"
+    GUIDES = "guides"
+    LONG = "long"
+    COMPAT = "compat"
+    SEARCH = "search"
+    ONLINE = "online"
+
+
+FOR_A_CHANGE = (Kind.QUICK, Kind.GUIDES, Kind.LONG, Kind.COMPAT)
+"""The stages of these kinds depend on known files, so a change can choose them, and their results are stored."""
+
+
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """One call of make, with a time limit."""
+    """One target of make. .ci/stages.toml describes the fields."""
 
     name: str
-    suite: str
+    kind: Kind
+    of: tuple[str, ...]
+    tests: tuple[str, ...]
+    reads: tuple[str, ...]
+    needs: tuple[str, ...]
+    ci: bool
     minutes: float
     queue: Queue
-    arguments: tuple[str, ...]
-    slow: bool
-    """Whether the stage is in the group "slow", whose results are recorded."""
 
 
-def _expand(
-    name: str, suite: str, slow: bool, minutes: float, queue: str = Queue.SUITES, make: str = "", shards: int = 1
-) -> list[Stage]:
-    """Returns the stage of one entry, or a stage for each of its shards."""
-    arguments = tuple(shlex.split(make or name))
-    if shards < 1:
-        raise LookupError(f"the stage {name!r} must have at least one shard")
-    if shards == 1:
-        return [Stage(name, suite, minutes, Queue(queue), arguments, slow)]
-    return [
-        Stage(f"{name}-{shard}", suite, minutes, Queue(queue), (*arguments, f"SHARD={shard}", f"SHARDS={shards}"), slow)
-        for shard in range(1, shards + 1)
-    ]
+class Plan:
+    """The stages and the components of a checkout."""
+
+    def __init__(self, root: Path) -> None:
+        """Reads both files.
+
+        Raises:
+            LookupError: A stage is defined twice, or names an unknown component.
+        """
+        self.components = Components(root / ".ci/components.toml")
+        tables = tomllib.loads((root / ".ci/stages.toml").read_text())
+        self.limit_s: float = 60 * tables.pop("limit_minutes")
+        self.stages: dict[str, Stage] = {}
+        self._depends: dict[str, frozenset[str]] = {}
+        for kind, table in tables.items():
+            for names, settings in table.items():
+                for name in names.split():
+                    self._add(name, Kind(kind), **settings)
+
+    def _add(
+        self,
+        name: str,
+        kind: Kind,
+        of: Sequence[str] | None = None,
+        tests: Sequence[str] | None = None,
+        reads: Sequence[str] = (),
+        needs: Sequence[str] = (),
+        ci: bool = False,
+        minutes: float = 0,
+        queue: str = Queue.SUITES,
+    ) -> None:
+        if name in self.stages:
+            raise LookupError(f"the stage {name!r} is defined twice")
+        if of is None:
+            of = [name.partition("-")[0]] if kind in FOR_A_CHANGE else []
+        if tests is None:
+            tests = self.components[of[0]].tests if of else ()
+        needs = ["build", *needs, *(needed for own in of for needed in self.components[own].needs)]
+        self.stages[name] = Stage(name, kind, (*of,), (*tests,), (*reads,), (*needs,), ci, minutes, Queue(queue))
+        self._depends[name] = self.components.with_used([*of, *needs])
+
+    def select(self, names: Sequence[str]) -> list[Stage]:
+        """Returns the stages that the names of stages, kinds and groups choose.
+
+        Raises:
+            LookupError: A name is unknown.
+        """
+        stages = self.stages.values()
+        choices = {
+            **{stage.name: [stage] for stage in stages},
+            **{kind.value: [stage for stage in stages if stage.kind == kind] for kind in Kind},
+            "ci": [stage for stage in stages if stage.ci],
+            "check": [stage for stage in stages if stage.ci and stage.name not in ("test", "demo")],
+            "change": [stage for stage in stages if stage.kind in FOR_A_CHANGE],
+            "slow": [stage for stage in stages if stage.kind in (Kind.LONG, Kind.COMPAT) and not stage.ci],
+            "all": list(stages),
+        }
+        for name in names:
+            if name not in choices:
+                raise LookupError(f"there is no stage or group {name!r}: `.ci/run --list` names the stages")
+        return list(dict.fromkeys(stage for name in names for stage in choices[name]))
+
+    def is_input(self, stage: Stage, path: str) -> bool:
+        """Reports whether a file can change the result of a stage."""
+        return (
+            matches(path, stage.tests + stage.reads)
+            or self._is_guide(stage, path)
+            or not self.components.owners(path).isdisjoint(self._depends[stage.name])
+        )
+
+    def runs_after(self, stage: Stage, path: str) -> bool:
+        """Reports whether a change of a file asks for a stage. A release runs it after a change of any input."""
+        if stage.kind not in FOR_A_CHANGE or matches(path, stage.reads):
+            return True
+        if stage.kind == Kind.GUIDES:
+            return self._is_guide(stage, path)
+        if matches(path, stage.tests):
+            return stage.kind != Kind.COMPAT or "/compat/" in path
+        tested = {Kind.QUICK: self._depends[stage.name], Kind.LONG: stage.of}.get(stage.kind, ())
+        return not self.components.owners(path).isdisjoint(tested)
+
+    def _is_guide(self, stage: Stage, path: str) -> bool:
+        return any(matches(path, self.components[name].guides) for name in stage.of)
 
 
-def _choices(file: Path) -> dict[str, list[Stage]]:
-    """Returns the stages that each name chooses. The suites come first, in the order of the file."""
-    plan = tomllib.loads(file.read_text())
-    choices: dict[str, list[Stage]] = {suite: [] for suite in plan["stages"]}
-
-    def add(name: str, stages: list[Stage]) -> None:
-        if choices.setdefault(name, stages) != stages:
-            raise LookupError(f"{file}: the name {name!r} has two meanings")
-
-    for suite, table in plan["stages"].items():
-        slow = suite in plan["groups"].get("slow", ())
-        entries = {name: _expand(name, suite, slow, **settings) for name, settings in table.items()}
-        choices[suite] = [stage for stages in entries.values() for stage in stages]
-        for name, stages in entries.items():
-            add(name, stages)
-            for stage in stages:
-                add(stage.name, [stage])
-    for name, suites in plan["groups"].items():
-        add(name, [stage for suite in suites for stage in choices[suite]])
-    for name, target in plan.get("aliases", {}).items():
-        add(name, choices[target])
-    return choices
-
-
-def select(file: Path, names: Sequence[str]) -> list[Stage]:
-    """Returns the named stages and those of the named suites and groups, or all stages if there is no name.
-
-    Raises:
-        LookupError: A name is unknown, or the file gives a name two meanings.
-    """
-    choices = _choices(file)
-    for name in names:
-        if name not in choices:
-            raise LookupError(f"there is no stage or group {name!r}: `.ci/run --list` names the stages and suites")
-    return list(dict.fromkeys(stage for name in names or choices for stage in choices[name]))
+if __name__ == "__main__":
+    print(*Plan(Path()).select(sys.argv[1:])[0].tests)

@@ -25,6 +25,11 @@ class Exit:
     wall_s: float = 0.0
     cpu_s: float = 0.0
 
+    @property
+    def stopped(self) -> bool:
+        """Whether the command did not exit by itself."""
+        return self.problem in ("interrupted", "timed out")
+
 
 def run(
     command: Sequence[str], environment: Mapping[str, str], log: Path, limit_s: float, stop: threading.Event

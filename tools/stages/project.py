@@ -24,17 +24,21 @@ def commit(files):
     return subprocess.check_output(["bash", "-ec", script], text=True).strip()
 
 
-def define(recipes, slow=(), **settings):
-    """Defines a stage for each recipe.
-
-    The stages in `slow` form the group "slow", and the others form the group "ci".
-    """
+def define(recipes, slow=(), components="", limit_minutes=2, **settings):
+    """Defines a stage for each recipe. The stages in `slow` are long, and the others are quick stages of CI."""
     tables = {"quick": "", "long": ""}
     for name in recipes:
-        tables["long" if name in slow else "quick"] += f"{name} = {{ {settings.get(name, 'minutes = 2')} }}\n"
-    stages = "".join(f"[stages.{title}]\n{table}" for title, table in tables.items())
-    makefile = "".join(f"{name}:\n\t@{recipe}\n" for name, recipe in recipes.items())
-    write({"Makefile": makefile, ".ci/stages.toml": f'[groups]\nci = ["quick"]\nslow = ["long"]\n{stages}'})
+        fields = [settings.get(name, ""), "" if name in slow else "ci = true"]
+        fields.append("" if "of =" in fields[0] else "of = []")
+        tables["long" if name in slow else "quick"] += f"{name} = {{ {', '.join(filter(None, fields))} }}\n"
+    stages = "".join(f"[{kind}]\n{table}" for kind, table in tables.items())
+    write(
+        {
+            "Makefile": "".join(f"{name}:\n\t@{recipe}\n" for name, recipe in recipes.items()),
+            ".ci/stages.toml": f"limit_minutes = {limit_minutes}\n{stages}",
+            ".ci/components.toml": f'[build]\nsource = ["Makefile"]\n{components}',
+        }
+    )
 
 
 def verdicts(output):

@@ -1,76 +1,81 @@
-"""Keeps the results of slow stages under their commit, so that a run can resume."""
+"""Keeps the result of each stage under a hash of its inputs, so that a change discards only what it affects."""
 
 from __future__ import annotations
 
+import functools
+import hashlib
 import json
 import os
 import re
+import subprocess
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 import repository
+from plan import Plan, Stage
 from process import Exit
 from reports import Case
-from summary import Result
 
 _SETTING = re.compile(r"^(\w+) \?=", re.MULTILINE)
-# With these variables, pytest and rapid can run fewer tests or examples.
-_SETTINGS_OF_TOOLS = {"PYTEST_ADDOPTS", "RAPID_CHECKS"}
-_HARMLESS_SETTINGS = {"MOBULA_TEST_REPORTS", "TEST_JOBS"}
-
-
-class NotRecordableError(Exception):
-    """The results of this run would not describe a commit."""
+# With these variables, pytest and rapid can run fewer tests or other examples.
+_SETTINGS_OF_TOOLS = {"PYTEST_ADDOPTS", "RAPID_CHECKS", "RAPID_SEED"}
+_HARMLESS_SETTINGS = {"MOBULA_TEST_REPORTS", "STAGES", "TEST_JOBS", "UV_DEFAULT_INDEX", "VERSION"}
 
 
 @dataclass(frozen=True, slots=True)
-class Records:
-    """The results of one commit. All checkouts of a user share them."""
+class Record:
+    """What a stage has done. It has no verdict, because the list of allowed skips can change."""
 
-    commit: str
+    exit: Exit
+    output: str
+    cases: list[Case]
 
-    @classmethod
-    def of_checkout(cls) -> Records:
-        """Returns the records of the commit that is checked out.
 
-        Raises:
-            NotRecordableError: The checkout has changes, or a variable such as SEEDS changes what a stage does.
-        """
-        commit = repository.clean_commit()
-        if commit is None:
-            raise NotRecordableError("the checkout differs from its commit")
-        # make exports the variables of its command line, so the environment has them too.
-        makefiles = "".join(
-            file.read_text() for file in map(Path, ("tools/make/slow.mk", "tools/make/test.mk")) if file.exists()
-        )
-        if settings := sorted(
-            (os.environ.keys() & {*_SETTING.findall(makefiles), *_SETTINGS_OF_TOOLS}) - _HARMLESS_SETTINGS
-        ):
-            raise NotRecordableError(f"{settings[0]} is set")
-        return cls(commit)
+def changed_setting() -> str | None:
+    """Returns a variable such as SEEDS that is set, and that changes what a stage does."""
+    # make exports the variables of its command line, so the environment has them too.
+    makefiles = "".join(file.read_text() for file in (Path("Makefile"), *Path("tools/make").glob("*.mk")))
+    return min(
+        (os.environ.keys() & {*_SETTING.findall(makefiles), *_SETTINGS_OF_TOOLS}) - _HARMLESS_SETTINGS, default=None
+    )
 
-    def _file(self, stage: str) -> Path:
-        cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-        return cache / "mobula-build" / "results" / self.commit / f"{stage}.json"
 
-    def load(self, stage: str) -> Result | None:
-        """Returns the last result of a stage, or None if there is no readable record."""
-        try:
-            record = json.loads(self._file(stage).read_text())
-            cases, unlisted = ([Case(**case) for case in record[key]] for key in ("cases", "unlisted_skips"))
-            return Result(
-                stage, record["verdict"], Exit(**record["exit"]), record["output"], cases, unlisted, recorded=True
-            )
-        except (OSError, ValueError, LookupError, TypeError):
-            return None
+def key(plan: Plan, stage: Stage) -> str:
+    """Returns a hash of the stage's tests, of the versions of the tools, and of its inputs in the working tree."""
+    digest = hashlib.sha256(repr((stage.tests, _tools())).encode())
+    for path in repository.files():
+        if plan.is_input(stage, path):
+            file = Path(path)
+            content = os.fsencode(file.readlink()) if file.is_symlink() else file.read_bytes()
+            digest.update(repr((path, os.access(path, os.X_OK), len(content))).encode() + content)
+    return digest.hexdigest()
 
-    def save(self, result: Result) -> bool:
-        """Records a result, unless the checkout has changed since the run began. Reports whether it did."""
-        if repository.clean_commit() != self.commit:
-            return False
-        file = self._file(result.stage)
-        file.parent.mkdir(parents=True, exist_ok=True)
-        partial = file.with_suffix(f".{os.getpid()}")
-        partial.write_text(json.dumps(asdict(result)))
-        partial.replace(file)
-        return True
+
+@functools.cache
+def _tools() -> str:
+    command = "uname -sm; go version; python3 --version; node --version; cc --version"
+    return subprocess.run(command, shell=True, capture_output=True, text=True).stdout
+
+
+def _file(stage: Stage, key: str) -> Path:
+    """All checkouts of a user share the records."""
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    return cache / "mobula-build" / "results" / stage.name / f"{key}.json"
+
+
+def load(stage: Stage, key: str) -> Record | None:
+    """Returns the last run of a stage with these inputs, or None if there is no readable record."""
+    try:
+        record = json.loads(_file(stage, key).read_text())
+        return Record(Exit(**record["exit"]), record["output"], [Case(**case) for case in record["cases"]])
+    except (OSError, ValueError, LookupError, TypeError):
+        return None
+
+
+def save(stage: Stage, key: str, record: Record) -> None:
+    """Stores a run of a stage with these inputs."""
+    file = _file(stage, key)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    partial = file.with_suffix(f".{os.getpid()}")
+    partial.write_text(json.dumps(asdict(record)))
+    partial.replace(file)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 
 
@@ -39,10 +40,7 @@ def text_at(commit: str, path: str) -> str:
     return _git("show", f"{commit}:{path}") if _git("ls-tree", commit, "--", path) else ""
 
 
-def clean_commit() -> str | None:
-    """Returns the commit that is checked out, or None if the working tree differs from it or is not in a repository."""
-    try:
-        commit = resolve("HEAD")
-        return None if changed_paths(commit) else commit
-    except GitError:
-        return None
+def files() -> list[str]:
+    """Returns the files of the working tree that git does not ignore."""
+    listed = set(_git("ls-files", "--cached", "--others", "--exclude-standard", "-z").split("\0"))
+    return sorted(path for path in listed if os.path.islink(path) or os.path.isfile(path))

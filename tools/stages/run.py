@@ -11,19 +11,18 @@ import shutil
 import sys
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import plan
 import process
+import records
 import reports
 import repository
 import summary
-from plan import Queue, Stage
-from records import NotRecordableError, Records
-from selection import Decision, Rules
+from plan import FOR_A_CHANGE, Plan, Queue, Stage
+from records import Record
 from summary import Result
 
 
@@ -31,13 +30,14 @@ from summary import Result
 class Runner:
     """Runs stages. Each stage gets a directory below `output` for its log and its reports."""
 
+    plan: Plan
     output: Path
     allowed_skips: Sequence[reports.AllowedSkip]
     strict_skips: bool
-    records: Records | None
-    """They receive the results of the slow stages."""
-    resume: bool
-    """Whether a slow stage is left out if the records say that it has passed."""
+    stores: bool
+    """Whether results are stored and read."""
+    again: bool
+    """Whether a stage runs although it has passed with the same inputs."""
     stop: threading.Event = field(default_factory=threading.Event)
 
     def run(self, stages: Sequence[Stage]) -> list[Result]:
@@ -56,48 +56,60 @@ class Runner:
             background = pool.map(self._run_stage, [stage for stage in stages if stage.queue == Queue.BACKGROUND])
         return setup + tests.result() + list(background)
 
+    def stored(self, stage: Stage) -> Result:
+        """Returns the result of the last run with the same inputs."""
+        key = self._key(stage)
+        record = records.load(stage, key) if key else None
+        return self._judge(stage, record, recorded=True) if record else _not_run(stage)
+
+    def _key(self, stage: Stage) -> str | None:
+        """Returns None if the result of the stage is not stored."""
+        try:
+            return records.key(self.plan, stage) if self.stores and stage.kind in FOR_A_CHANGE else None
+        except (OSError, repository.GitError):
+            return None
+
     def _run_stage(self, stage: Stage) -> Result:
-        records = self.records if stage.slow else None
-        earlier = records.load(stage.name) if records and self.resume else None
-        if earlier and earlier.passed and not (self.strict_skips and earlier.unlisted_skips):
-            _say(f"### {stage.name}: it has already passed on this commit, and --again would repeat it")
+        if not self.again and (earlier := self.stored(stage)).passed:
+            _say(f"### {stage.name}: it has already passed with the same inputs, and --again would repeat it")
             return earlier
         if self.stop.is_set():
             return _not_run(stage)
-        # The checkout must be unchanged both before and after the stage.
-        unchanged = records is not None and repository.clean_commit() == records.commit
-        result = self._make(stage)
+        key = self._key(stage)
+        record = self._make(stage)
+        result = self._judge(stage, record)
+        _say(f"{result.output}### {stage.name}: {result.verdict} after {summary.duration(record.exit.wall_s)}")
         try:
-            if records and result.verdict != "interrupted" and not (unchanged and records.save(result)):
-                _say(f"### {stage.name}: its result is not recorded, because the checkout has changed")
+            if key and key != self._key(stage):
+                _say(f"### {stage.name}: its result is not stored, because its inputs have changed")
+            elif key and result.verdict != "interrupted":
+                records.save(stage, key, record)
         except OSError as error:
-            _say(f"### {stage.name}: its result is not recorded, because the cache cannot be written: {error}")
+            _say(f"### {stage.name}: its result is not stored, because the cache cannot be written: {error}")
         return result
 
-    def _make(self, stage: Stage) -> Result:
+    def _make(self, stage: Stage) -> Record:
         directory = self.output / stage.name
         log = directory / "log"
         report_directory = directory / "reports"
         shutil.rmtree(directory, ignore_errors=True)
         report_directory.mkdir(parents=True)
-        command = ["make", *stage.arguments]
+        command = ["make", stage.name]
         _say(f"### {stage.name}: `{' '.join(command)}` has started, and writes to {log}")
         if stage.queue == Queue.BACKGROUND:
             command = ["nice", "-n", "15", *command]
         environment = os.environ | {"MOBULA_TEST_REPORTS": str(report_directory)}
-        ended = process.run(command, environment, log, stage.minutes * 60, self.stop)
-        result = self._judge(stage, ended, log.read_text(errors="replace"), reports.read(report_directory))
-        _say(f"{result.output}### {stage.name}: {result.verdict} after {summary.duration(ended.wall_s)}")
-        return result
+        ended = process.run(command, environment, log, self.plan.limit_s, self.stop)
+        return Record(ended, log.read_text(errors="replace"), reports.read(report_directory, stopped=ended.stopped))
 
-    def _judge(self, stage: Stage, ended: process.Exit, output: str, cases: Sequence[reports.Case]) -> Result:
-        skipped = [case for case in cases if case.outcome == "skipped"]
+    def _judge(self, stage: Stage, record: Record, recorded: bool = False) -> Result:
+        skipped = [case for case in record.cases if case.outcome == "skipped"]
         unlisted = [case for case in skipped if not any(entry.covers(stage.name, case) for entry in self.allowed_skips)]
-        if ended.problem or any(case.outcome == "failed" for case in cases):
-            verdict = ended.problem or "failed"
+        if record.exit.problem or any(case.outcome == "failed" for case in record.cases):
+            verdict = record.exit.problem or "failed"
         else:
             verdict = "unlisted skips" if unlisted and self.strict_skips else "passed"
-        return Result(stage.name, verdict, ended, output, cases, unlisted)
+        return Result(stage.name, verdict, record.exit, record.output, record.cases, unlisted, recorded)
 
 
 def _say(text: str) -> None:
@@ -109,26 +121,17 @@ def _not_run(stage: Stage) -> Result:
     return Result(stage.name, "not run", process.Exit("not run"))
 
 
-def _affected(stages: Sequence[Stage], since: str) -> list[Stage]:
-    """Returns the stages that the changes since a commit can affect, and prints the reason for each decision."""
-    try:
-        decisions = Rules.read(Path(".ci/paths.toml")).decide(stages, repository.changed_paths(since))
-    except repository.GitError as error:
-        decisions = [Decision(stage, True, f"the changes are unknown: {error}") for stage in stages]
-    _say(
-        "\n".join(f"{each.stage.name:<24} {'runs' if each.runs else 'left out':<9} {each.reason}" for each in decisions)
-    )
-    return [each.stage for each in decisions if each.runs]
+def _reasons(plan: Plan, stages: Sequence[Stage], since: str) -> dict[Stage, str]:
+    """Returns the stages that the changes since a commit ask for, each with the first file that does."""
+    changed = repository.changed_paths(since)
+    found = {stage: next((path for path in changed if plan.runs_after(stage, path)), None) for stage in stages}
+    return {stage: f"{path} has changed" for stage, path in found.items() if path}
 
 
-def _records(stages: Sequence[Stage]) -> Records | None:
-    if not any(stage.slow for stage in stages):
-        return None
-    try:
-        return Records.of_checkout()
-    except NotRecordableError as error:
-        _say(f"### no result is recorded or reused, because {error}")
-        return None
+def _list(reasons: Mapping[Stage, str]) -> None:
+    for stage, reason in reasons.items():
+        minutes = f"{stage.minutes:g} min" if stage.minutes else ""
+        _say(f"{stage.name:<28} {stage.kind:<7} {minutes:>8}  {reason}".rstrip())
 
 
 def _report(results: Sequence[Result], wall_s: float) -> int:
@@ -143,26 +146,26 @@ def _parser() -> argparse.ArgumentParser:
         "names",
         nargs="*",
         metavar="STAGE",
-        help="a stage, a suite, or one of the groups ci (the default), check and slow",
+        help="a stage, a kind such as long or compat, or a group: ci (the default), check, slow, change or all",
     )
     parser.add_argument(
         "--since",
         metavar="COMMIT",
-        help="run only the stages that the changes since this commit can affect, and say why",
+        help="run the stages that the changes since this commit need, and say why",
     )
     parser.add_argument(
-        "--again", action="store_true", help="also run the slow stages that have already passed on this commit"
+        "--again", action="store_true", help="also run the stages that have already passed with the same inputs"
     )
     reading = parser.add_mutually_exclusive_group()
     reading.add_argument(
         "--list",
         action="store_true",
-        help="only list the stages, with their time limits and suites, or with the reasons of --since",
+        help="only list the stages, with their kinds, their usual times and the reasons of --since",
     )
     reading.add_argument(
         "--results",
-        metavar="COMMIT",
-        help="only print the table of the slow stages' results that are recorded for this commit",
+        action="store_true",
+        help="only print the results and the times that are stored for this checkout, by default of the slow stages",
     )
     parser.add_argument(
         "--strict-skips",
@@ -182,25 +185,28 @@ def main() -> int:
     """Runs the command and returns its exit status."""
     parser = _parser()
     options = parser.parse_intermixed_args()
-    default = ["slow"] if options.results else [] if options.list and options.since is None else ["ci"]
+    default = "change" if options.since else "slow" if options.results else "all" if options.list else "ci"
+    names = options.names or [default]
     try:
-        stages = plan.select(Path(".ci/stages.toml"), options.names or default)
-        if options.since is not None:
-            stages = _affected(stages, options.since)
-        if options.results is not None:
-            records = Records(repository.resolve(options.results))
-            return _report([records.load(stage.name) or _not_run(stage) for stage in stages], 0)
+        plan = Plan(Path())
+        stages = plan.select(names)
+        reasons = dict.fromkeys(stages, "") if options.since is None else _reasons(plan, stages, options.since)
     except (LookupError, repository.GitError) as error:
         parser.error(str(error))
+    if options.list or options.since:
+        _list(reasons)
     if options.list:
-        if options.since is None:
-            _say("\n".join(f"{stage.name:<24} {stage.minutes:>3} min  {stage.suite}" for stage in stages))
         return 0
 
+    stages = list(reasons)
+    if setting := records.changed_setting():
+        _say(f"### no result is stored or reused, because {setting} is set")
     allowed_skips = reports.allowed_skips(Path(".ci/allowed-skips.toml"))
-    runner = Runner(
-        options.output.resolve(), allowed_skips, options.strict_skips, _records(stages), resume=not options.again
-    )
+    # CI runs every quick test, whatever has passed before.
+    again = options.again or (options.since is None and all(stage.ci for stage in stages))
+    runner = Runner(plan, options.output.resolve(), allowed_skips, options.strict_skips, not setting, again)
+    if options.results:
+        return _report([runner.stored(stage) for stage in stages], 0)
     process.stop_on_signals(runner.stop)
     start = time.monotonic()
     results = runner.run(stages)

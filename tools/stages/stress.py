@@ -28,7 +28,7 @@ _MINUTES_FOR_ADDED_TESTS = 10
 # A run starts only if it may take this many times as long as the longest run so far. So a run that reaches the time
 # limit has hung.
 _MARGIN = 3
-_NEED_THEIR_OWN_STAGE = ("tests/kubernetes/", "tests/slurm/")
+_NEED_THEIR_OWN_STAGE = ("tests/compat/", "tests/search/")
 
 
 @dataclass(slots=True)
@@ -106,7 +106,13 @@ def _typescript(file: str, pattern: str) -> Batch:
     )
 
 
+def _is_stage(name: str) -> bool:
+    return name.endswith("-quick")
+
+
 def _named(path: str, pattern: str, scratch: Path) -> Batch:
+    if _is_stage(path):
+        return Batch(path, Path(), [], _make(path), r"\d+ passed|DONE \d+ tests")
     if path.endswith(".ts"):
         return _typescript(path, pattern)
     return (
@@ -117,7 +123,7 @@ def _named(path: str, pattern: str, scratch: Path) -> Batch:
 def _added(since: str, scratch: Path) -> Iterator[Batch]:
     names: dict[tuple[str, bool], list[str]] = defaultdict(list)
     for test in added_tests.since(since):
-        if test.file.startswith(_NEED_THEIR_OWN_STAGE):
+        if any(folder in test.file for folder in _NEED_THEIR_OWN_STAGE):
             print(f"left out, because only its stage can run it: {test.file}: {test.name}")
             continue
         print(f"new: {test.file}: {test.name}")
@@ -182,7 +188,9 @@ def _options() -> argparse.Namespace:
         "       make stress SINCE=COMMIT [COUNT=20] [MINUTES=10]"
     )
     parser = argparse.ArgumentParser(prog="make stress", usage=usage, description=__doc__)
-    parser.add_argument("--test", default="", help="a Go package, or a file of Python or TypeScript tests")
+    parser.add_argument(
+        "--test", default="", help="a Go package, a file of Python or TypeScript tests, or a stage NAME-quick"
+    )
     parser.add_argument("--run", default="", help="a pattern for the names of the tests in that package or file")
     parser.add_argument("--since", default="", help="repeat the tests that were added since this commit")
     parser.add_argument("--count", type=int, default=20, help="the number of runs")
@@ -192,7 +200,7 @@ def _options() -> argparse.Namespace:
     if bool(options.test) == bool(options.since) or (options.since and options.run):
         parser.error("give either TEST, or SINCE without RUN")
     path = Path(options.test.partition("::")[0])
-    if options.test and not path.exists():
+    if options.test and not path.exists() and not _is_stage(options.test):
         parser.error(f"{options.test} does not exist")
     if path.is_file() and path.suffix not in (".py", ".ts"):
         advice = (

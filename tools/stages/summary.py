@@ -51,7 +51,7 @@ def lines(results: Sequence[Result], wall_s: float) -> Iterator[str]:
     for result in results:
         yield from _problems(result)
 
-    row = "{:<24} {:<14} {:>7} {:>7} {:>7} {:>7}  {}".format
+    row = "{:<28} {:<14} {:>7} {:>7} {:>7} {:>7}  {}".format
     yield "\n" + row("Stage", "Result", "Wall", "CPU", "Tests", "Skipped", "")
     for result in results:
         skipped = sum(case.outcome == "skipped" for case in result.cases)
@@ -82,11 +82,13 @@ def lines(results: Sequence[Result], wall_s: float) -> Iterator[str]:
 
 def _problems(result: Result) -> Iterator[str]:
     failed = [case for case in result.cases if case.outcome == "failed"]
+    unfinished = [case for case in result.cases if case.outcome == "not run"]
     if failed or (result.exit.problem and result.output):
         yield f"\n### {result.stage}: {result.verdict}. Its output ends with:"
         yield from (line[:_MESSAGE_CHARACTERS] for line in result.output.splitlines()[-_SHOWN:])
     for title, cases in (
         ("these tests failed", failed),
+        ("these tests were not run to their end", unfinished),
         (".ci/allowed-skips.toml does not list these skips", result.unlisted_skips),
     ):
         if cases:

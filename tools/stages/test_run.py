@@ -1,14 +1,12 @@
 """The runner, on small projects with a real make, pytest, Go and Node.js."""
 
 import os
-import re
 import shutil
 import signal
 import subprocess
 import sys
 from pathlib import Path
 
-import plan
 import psutil
 import pytest
 from project import ROOT, RUN, commit, define, run, verdicts, write
@@ -60,9 +58,46 @@ def test_an_unknown_stage_is_refused_before_anything_runs():
 
 
 def test_a_stage_is_stopped_with_its_children_at_its_time_limit():
-    define({"hangs": "sleep 600 & wait", "later": "true"}, hangs="minutes = 0.02")
+    define({"hangs": "sleep 600 & wait", "later": "true"}, limit_minutes=0.02)
     assert run() == {"hangs": "timed out", "later": "passed"}
     assert not [p for p in psutil.process_iter(["name", "cwd"]) if p.info == {"name": "sleep", "cwd": os.getcwd()}]
+
+
+HANGERS = {
+    "Python": (
+        {"test_it.py": "import time\ndef test_hangs(): open('started', 'w').close(); time.sleep(600)"},
+        SKIPPERS["a Python test"][1],
+    ),
+    "Go": (
+        {
+            "go.mod": "module it",
+            "it_test.go": 'package it\nimport ("os"; "testing"; "time")\n'
+            'func TestHangs(*testing.T) { os.WriteFile("started", nil, 0o600); time.Sleep(time.Hour) }',
+        },
+        SKIPPERS["Go"][1],
+    ),
+    "Node.js": (
+        {
+            "it.js": "require('node:test')('hangs', () => { require('fs').writeFileSync('started', '');"
+            "return new Promise((done) => setTimeout(done, 600000)) })"
+        },
+        SKIPPERS["Node.js"][1],
+    ),
+    "an empty report": ({}, f"touch {REPORT}; echo >started; exec sleep 600"),
+}
+
+
+@pytest.mark.parametrize(("files", "recipe"), HANGERS.values(), ids=HANGERS)
+def test_the_unfinished_tests_of_a_stopped_stage_have_not_failed(files, recipe):
+    os.mkfifo("started")
+    write(files)
+    define({"hangs": recipe})
+    with subprocess.Popen(RUN, stdout=subprocess.PIPE, text=True) as runner:
+        Path("started").read_text()
+        runner.send_signal(signal.SIGTERM)
+        output = runner.communicate(timeout=120)[0]
+    assert verdicts(output)["hangs"] == "interrupted"
+    assert "were not run to their end" in output and "tests: 0 passed, 0 failed" in output, output
 
 
 def test_a_signal_stops_the_run_and_leaves_a_table():
@@ -90,7 +125,7 @@ def test_a_stage_does_not_inherit_an_ignored_signal():
 
 def test_the_background_runs_beside_the_suites_with_a_lower_priority():
     recipes = {"setup": "mkfifo pipe", "suite": "cat pipe >niceness", "lint": "nice >pipe"}
-    define(recipes, setup='minutes = 1, queue = "setup"', lint='minutes = 1, queue = "background"')
+    define(recipes, setup='queue = "setup"', lint='queue = "background"')
     assert run() == dict.fromkeys(recipes, "passed")
     assert int(Path("niceness").read_text()) == min(os.nice(0) + 15, 19)
 
@@ -104,8 +139,8 @@ def test_background_stages_run_together_once_the_suites_have_finished():
     }
     define(
         recipes,
-        setup='minutes = 1, queue = "setup"',
-        **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "background"'),
+        setup='queue = "setup"',
+        **dict.fromkeys(["reader", "writer"], 'queue = "background"'),
     )
     assert run() == dict.fromkeys(recipes, "passed")
 
@@ -114,8 +149,8 @@ def test_pairs_run_together_after_the_suites():
     recipes = {"setup": "true", "reader": "cat pipe", "writer": "test -p pipe && echo >pipe", "suite": "mkfifo pipe"}
     define(
         recipes,
-        setup='minutes = 1, queue = "setup"',
-        **dict.fromkeys(["reader", "writer"], 'minutes = 1, queue = "pairs"'),
+        setup='queue = "setup"',
+        **dict.fromkeys(["reader", "writer"], 'queue = "pairs"'),
     )
     assert run() == dict.fromkeys(recipes, "passed")
 
@@ -192,12 +227,12 @@ installs: .venv-a/dependencies .venv-b/dependencies
 
 @pytest.mark.usefixtures("_repository")
 def test_ci_selects_and_resumes_in_its_copy():
-    define({"quick": "true", "long": "true"}, slow=["long"])
-    commit({".ci/paths.toml": '[areas]\nall = ["*"]\n[sets]\n[stages]\nquick = ["*.go"]'})
-    assert run("slow", command=[".ci/run"]) == {"long": "passed"}
-    assert run("--results", "HEAD", command=[".ci/run"]) == {"long": "passed"}
+    define({"unit": "true", "soak": "true"}, slow=["soak"], unit='reads = ["*.go"]')
+    commit({})
+    assert run("slow", command=[".ci/run"]) == {"soak": "passed"}
+    assert run("--results", command=[".ci/run"]) == {"soak": "passed"}
     write({"main.go": ""})
-    assert run("--since", "HEAD", command=[".ci/run"]) == {"quick": "passed"}
+    assert run("--since", "HEAD", command=[".ci/run"]) == {"unit": "passed"}
 
 
 @pytest.mark.usefixtures("_repository")
@@ -236,35 +271,3 @@ def test_an_interrupted_installation_is_repeated_although_the_installer_reports_
     interrupted = install()
     Path("resumed").touch()
     assert (interrupted, install(), Path(".bin/tool").exists()) == (130, 0, True)
-
-
-def test_the_projects_stages_cover_every_suite_of_the_makefile():
-    stages = plan.select(ROOT / ".ci/stages.toml", ["ci", "slow", "online"])
-    text = "".join((ROOT / f"tools/make/{name}.mk").read_text() for name in ("lint", "test", "slow"))
-    suites = set(re.findall(r"^([a-z%-]+):.*## ", text, re.MULTILINE))
-    without_stage = {
-        suite
-        for suite in suites
-        if not any(re.fullmatch(suite.replace("%", ".+"), stage.arguments[0]) for stage in stages)
-    }
-    parts_of_stages = {"go-test", "python-test", "typescript-test", "pure-python-test", "remote-test-python-%"}
-    assert without_stage == parts_of_stages | {"remote-test", "portable-test", "unit", "stress", "format"}
-    assert ("test",) in [stage.arguments for stage in stages]
-    assert max(stage.minutes for stage in plan.select(ROOT / ".ci/stages.toml", ["slow"])) <= 20
-
-
-@pytest.mark.parametrize(
-    ("version", "variation", "left_out"),
-    [
-        ("3.11", "MOBULA_PURE_PYTHON=1", "-m 'long(ci=True)'"),
-        ("3.12", "--network=''", "--not-remote"),
-        ("3.13", "-cut-every", "--not-remote"),
-    ],
-)
-def test_an_interpreter_runs_its_variation_and_then_the_remaining_tests(version, variation, left_out):
-    assert plan.select(ROOT / ".ci/stages.toml", [f"conda-suite-{version}"])[0].slow
-    commands = subprocess.check_output(
-        ["make", "--dry-run", "-o", "python", "-o", "typescript", f"conda-suite-{version}"], cwd=ROOT, text=True
-    )
-    first, second = (line for line in commands.splitlines() if f"conda-test.sh suite {version}" in line)
-    assert variation in first and variation not in second and left_out in second

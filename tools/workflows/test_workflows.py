@@ -63,16 +63,15 @@ def test_a_pull_request_gets_only_the_jobs_that_its_changes_need(tmp_path: Path)
 
 
 def test_the_weekly_jobs_run_every_slow_stage_once(tmp_path: Path) -> None:
-    assert listed(*run_list_step("slow.yml", "list", ROOT, tmp_path)) == listed("slow", "online")
+    assert listed(*run_list_step("slow.yml", "list", ROOT, tmp_path)) == listed("slow", "search", "online")
 
 
-def test_a_stage_without_a_job_is_an_error() -> None:
-    with pytest.raises(LookupError, match="no job for the stage docs"):
-        divide(["test", "docs"], {"readme": ["test"]})
+def test_a_stage_that_no_pattern_matches_gets_its_own_job() -> None:
+    assert divide(["test", "docs"], {"readme": ["test"], "lint": ["lint"]}) == {"readme": ["test"], "docs": ["docs"]}
 
 
 def test_every_pattern_of_a_job_matches_a_stage() -> None:
-    stages = listed("ci")
+    stages = listed("all")
     patterns = [pattern for patterns in tomllib.loads(JOBS.read_text()).values() for pattern in patterns]
     assert [pattern for pattern in patterns if not any(fnmatchcase(stage, pattern) for stage in stages)] == []
 

@@ -19,7 +19,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 import pytest
-from support import launcher, nodes, shards, tiers
+from support import launcher, nodes, tiers
 
 if TYPE_CHECKING:
     from mobula.cluster_utils import Cluster
@@ -51,10 +51,6 @@ package.
 
 # A shell ignores it for what it starts in the background, and so would the programs that the tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--shard", type=shards.parse, default=(1, 1), help="run one part of the test files, such as 2/4")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -134,12 +130,8 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
 
 
 @pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Keeps the tests of one shard, and puts the longest files first.
-
-    Then no process of a parallel run is left alone with one of those files at the end.
-    """
-    shards.keep_one(config, items)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Puts the longest files first, so that no process of a parallel run is left alone with one of them at the end."""
     rank = {_TESTS / f"{name}.py": i for i, name in enumerate(_LONGEST)}
     items.sort(key=lambda item: rank.get(item.path, len(rank)))
 
@@ -240,7 +232,7 @@ def _quick_workers(request: pytest.FixtureRequest) -> Iterator[None]:
             used = {value.__name__ for value in vars(request.module).values() if isinstance(value, ModuleType)}
             warm = used & _WARM
             variables = {}
-            if request.path.is_relative_to(_TESTS / "libraries"):
+            if "libraries" in request.path.relative_to(_TESTS).parts:
                 warm.update(*(_WARM_IN_LIBRARIES.get(name, ()) for name in (request.path.parent.name, *used)))
                 variables = preload._QUIET
                 patch.setattr(preload, "used", lambda: "")

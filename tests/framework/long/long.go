@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Variable is the environment variable that enables the long tests. The stages go-long-* set it.
+// Variable is the environment variable that enables the long tests. The stages NAME-long set it.
 const Variable = "MOBULA_TEST_LONG"
 
 // Enabled reports whether the long tests run. A test that has a quick form and a long form uses it to choose its size.

@@ -54,9 +54,7 @@ def check_random_tasks(path: Path, seed: int, count: int, **options: int) -> Non
         assert (runs[number], outcomes[number]) in allowed, f"seed {seed}: task {number}, which {behaviour}"
 
 
-@pytest.mark.parametrize(
-    "seed", [1, *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(2, 12))]
-)
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 12))])
 def test_only_tasks_that_crash_or_are_cancelled_fail(node: None, tmp_path: Path, seed: int) -> None:
     check_random_tasks(tmp_path / "runs", seed, 2000)
 

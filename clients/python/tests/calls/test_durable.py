@@ -88,7 +88,7 @@ def test_a_call_whose_checkpoint_fails_has_no_effect() -> None:
     assert mobula.get([before, after]) == [1, 2]
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.usefixtures("node")
 def test_a_state_beyond_the_limit_fails_its_call_and_the_earlier_state_stays() -> None:
     ledger = Ledger.remote()

@@ -7,7 +7,7 @@ from support.eventually import eventually
 
 import mobula
 
-pytestmark = [pytest.mark.long(heavy=True), pytest.mark.short_lease]
+pytestmark = [pytest.mark.long, pytest.mark.short_lease]
 
 
 def test_detached_actors_survive_when_the_frozen_nodes_of_their_creators_wake(cluster):

@@ -58,9 +58,7 @@ def has_exited(pid: int) -> bool:
     ("loss", "ending"),
     [
         ("drain", "driver exits"),
-        pytest.param(
-            "kill", "node of the driver is killed", marks=[pytest.mark.long(heavy=True), pytest.mark.short_lease]
-        ),
+        pytest.param("kill", "node of the driver is killed", marks=[pytest.mark.long, pytest.mark.short_lease]),
     ],
 )
 def test_actors_and_tasks_outlive_the_intermediate_node(

@@ -69,7 +69,7 @@ def group(binary):
     "listen",
     [
         pytest.param(["--listen", "127.0.0.1"], id="cluster"),
-        pytest.param([], id="alone", marks=pytest.mark.long(heavy=True)),
+        pytest.param([], id="alone", marks=pytest.mark.long),
     ],
 )
 def test_an_orderly_restart_keeps_detached_actors_and_uses_no_restart(group, tmp_path, listen):
@@ -85,7 +85,7 @@ def test_an_orderly_restart_keeps_detached_actors_and_uses_no_restart(group, tmp
         mobula.shutdown()
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_a_restored_cluster_restarts_detached_actors_only_on_request(group, tmp_path):
     old = group.start("old", "up")
     deploy(str(old.directory), tmp_path, [{"CPU": 1}])
@@ -108,9 +108,7 @@ def test_a_restored_cluster_restarts_detached_actors_only_on_request(group, tmp_
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "how", ["drain", pytest.param("kill", marks=[pytest.mark.long(heavy=True), pytest.mark.short_lease])]
-)
+@pytest.mark.parametrize("how", ["drain", pytest.param("kill", marks=[pytest.mark.long, pytest.mark.short_lease])])
 def test_detached_actors_and_groups_outlive_the_node_of_their_creator(cluster, binary, tmp_path, how):
     creator = cluster.add_node(num_cpus=1)
     far = cluster.add_node(num_cpus=1, resources={"far": 1})

@@ -71,7 +71,7 @@ def cases():
     for case in itertools.product(
         ["head", "head,other", "other,head"], ["head", "other", "driver"], ["detached", "owned"], ["drain", "kill"]
     ):
-        marks = [] if case == ("head,other", "head", "detached", "drain") else [pytest.mark.long(heavy=True)]
+        marks = [] if case == ("head,other", "head", "detached", "drain") else [pytest.mark.long]
         yield pytest.param(*case, marks=[*marks, pytest.mark.short_lease] if "kill" in case else marks)
 
 
@@ -103,7 +103,7 @@ def test_the_next_incarnation_gets_each_call_once_and_in_order(
     eventually(lambda: all(o.object_size < 200_000 for o in state.list_objects(limit=10_000)), "the results are freed")
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.short_lease
 @pytest.mark.parametrize("next_host", ["head", "other"])
 def test_a_retried_stream_replaces_the_items_that_were_lost_unread(cluster, tmp_path, next_host):

@@ -162,7 +162,7 @@ def cases():
     ]
     for method, route, read in itertools.product(["single", "pair", "stream"], routes, ["during", "after"]):
         quick = (method, *route, read) in [("pair", "head", "other", "after"), ("stream", "head", "caller", "during")]
-        yield pytest.param(method, *route, read, marks=[] if quick else [pytest.mark.long(heavy=True)])
+        yield pytest.param(method, *route, read, marks=[] if quick else [pytest.mark.long])
 
 
 @pytest.mark.quick_cases("stream-head-caller-during")
@@ -180,7 +180,7 @@ def test_each_call_is_repeated_once_and_in_order(scenario, method, via, next_hos
     await_release()
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_the_caller_gets_the_exception_of_the_repeated_call(scenario, tmp_path):
     scenario.lose_results("single")
     (tmp_path / "raise").touch()
@@ -190,7 +190,7 @@ def test_the_caller_gets_the_exception_of_the_repeated_call(scenario, tmp_path):
     assert scenario.runs() == CALLS * 2
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("retries", "error"), [(0, ObjectLostError), (1, ObjectReconstructionFailedMaxAttemptsExceededError)]
 )
@@ -204,7 +204,7 @@ def test_the_nodes_share_the_limit_of_retries(scenario, retries, error):
     assert scenario.runs() == CALLS * (1 + retries)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_the_caller_can_cancel_the_repeated_call(scenario):
     scenario.lose_results("single")
     outcome = scenario.begin_reading()
@@ -213,7 +213,7 @@ def test_the_caller_can_cancel_the_repeated_call(scenario):
         get(outcome)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize("method", ["pair", "stream"])
 def test_the_results_fail_if_the_actor_is_killed_before_it_repeats_the_calls(scenario, method):
     scenario.lose_results(method)
@@ -225,7 +225,7 @@ def test_the_results_fail_if_the_actor_is_killed_before_it_repeats_the_calls(sce
     await_release()
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("method", "next_host", "expected"),
     [
@@ -245,7 +245,7 @@ def test_the_caller_repeats_the_calls_if_the_intermediate_node_is_lost_too(scena
     await_release()
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_the_arguments_are_freed_if_the_intermediate_node_reads_a_small_and_a_large_result(scenario):
     scenario.submit("mixed")
     assert list(map(len, get(get(scenario.caller.take_refs.remote())))) == [1, SIZE] * len(CALLS)

@@ -128,7 +128,7 @@ def waits_of_a_mix(binary: str, seed: int, head: tuple[int, ...]) -> dict[str, f
     return waits
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_a_late_job_starts_about_as_soon_as_on_a_single_node(binary: str, seed: int) -> None:
     single = waits_of_a_mix(binary, seed, ())
@@ -137,7 +137,7 @@ def test_a_late_job_starts_about_as_soon_as_on_a_single_node(binary: str, seed: 
         assert behind_head[kind] <= single[kind] + 2 * TASK_SECONDS + WORKER_START_SECONDS, (single, behind_head)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize("of", ["job", "task"])
 def test_a_higher_backlog_behind_a_head_is_not_interrupted(binary: str, of: str) -> None:
     with cluster_of(binary, 0, 2) as (_, _, address), driver(address) as low, driver(address, 1) as other:

@@ -72,7 +72,7 @@ print(len(sys.modules) - before, len(calls))
     assert modules < IMPORT_MODULES and calls < IMPORT_CALLS
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_import_is_quick() -> None:
     def seconds(program: str) -> float:
         """Of CPU time, which other programs of a busy machine change little."""

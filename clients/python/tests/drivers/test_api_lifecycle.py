@@ -177,7 +177,7 @@ def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: i
     eventually(lambda: not any(os.path.exists(f"{PROC}/{p}") for p in pids), "the exit of the node and its workers")
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_shutdown_waits_for_a_stalled_node_and_prints_the_last_lines(run) -> None:  # type: ignore[no-untyped-def]
     out, _ = run(
         """

@@ -26,8 +26,7 @@ from mobula import stubs
 from mobula._session.process import process
 from mobula.exceptions import ActorDiedError, NodeDiedError, RayError, TaskCancelledError
 
-heavy = pytest.mark.long(heavy=True)
-BOTH = pytest.mark.parametrize("remote", [False, pytest.param(True, marks=heavy)], ids=["local", "remote"])
+BOTH = pytest.mark.parametrize("remote", [False, pytest.param(True, marks=pytest.mark.long)], ids=["local", "remote"])
 TOKEN = "a-token-that-all-nodes-of-this-test-accept"
 
 
@@ -328,7 +327,7 @@ def test_a_service_moves_during_a_drain_without_a_failed_call(group: Nodes, remo
     assert states == ["connected", "draining", "connected"]
 
 
-@heavy
+@pytest.mark.long
 @BOTH
 def test_a_function_that_the_node_refused_does_not_delay_a_move(group: Nodes, remote: bool) -> None:
     head, other = pair(group, remote)
@@ -339,7 +338,7 @@ def test_a_function_that_the_node_refused_does_not_delay_a_move(group: Nodes, re
     await_node(head)
 
 
-@heavy
+@pytest.mark.long
 @BOTH
 def test_a_function_that_the_client_refused_does_not_delay_a_move(group: Nodes, remote: bool) -> None:
     head, other = pair(group, remote)
@@ -362,7 +361,7 @@ class SlowToPickle:
         return int, (7,)
 
 
-@heavy
+@pytest.mark.long
 @BOTH
 def test_work_that_spans_a_move_finishes(group: Nodes, remote: bool) -> None:
     head, other = pair(group, remote)
@@ -391,7 +390,7 @@ def test_work_that_spans_a_move_finishes(group: Nodes, remote: bool) -> None:
         drain.result()
 
 
-@heavy
+@pytest.mark.long
 @BOTH
 @pytest.mark.short_lease
 def test_a_driver_goes_to_its_next_address_when_its_node_is_killed(group: Nodes, remote: bool) -> None:
@@ -405,7 +404,7 @@ def test_a_driver_goes_to_its_next_address_when_its_node_is_killed(group: Nodes,
     eventually(lambda: not mobula.list_named_actors())
 
 
-@heavy
+@pytest.mark.long
 def test_stubs_work_in_the_new_session(group: Nodes) -> None:
     node = group.start("head", "up")
     mobula.init(address(node))
@@ -415,7 +414,7 @@ def test_stubs_work_in_the_new_session(group: Nodes) -> None:
         restart(node)
 
 
-@heavy
+@pytest.mark.long
 @BOTH
 def test_restarts_leave_no_sessions_threads_or_descriptors(group: Nodes, remote: bool) -> None:
     node = start(group, "head", "up")
@@ -435,7 +434,7 @@ def test_restarts_leave_no_sessions_threads_or_descriptors(group: Nodes, remote:
     assert usage[-1] <= usage[0] + 2, usage
 
 
-@heavy
+@pytest.mark.long
 @pytest.mark.short_lease
 def test_a_serve_handle_follows_a_move_and_a_restart(group: Nodes) -> None:
     from mobula import serve
@@ -466,7 +465,7 @@ def test_a_serve_handle_follows_a_move_and_a_restart(group: Nodes) -> None:
     eventually(answers, pause=0.2)
 
 
-@heavy
+@pytest.mark.long
 def test_the_same_holds_without_the_c_extension() -> None:
     command = [sys.executable, "-m", "pytest", "-q", "-m", "", "-k", "recovers or moves or spans", __file__]
     subprocess.run(command, env=os.environ | {"MOBULA_PURE_PYTHON": "1"}, check=True)

@@ -108,7 +108,7 @@ def ask(service: subprocess.Popen[str]) -> int:
 
 
 @pytest.mark.parametrize(
-    "kind", [pytest.param(kind, marks=() if kind == "python" else pytest.mark.long(heavy=True)) for kind in SERVICES]
+    "kind", [pytest.param(kind, marks=() if kind == "python" else pytest.mark.long) for kind in SERVICES]
 )
 def test_a_service_and_its_actor_are_replaced(binary: str, tmp_path: Path, kind: str) -> None:
     first, copy, second = (

@@ -228,7 +228,7 @@ def test_serve_is_the_command_of_the_group(machine: Machine) -> None:
 
 
 def add_ray(machine: Machine, version: str = "2.57.1") -> None:
-    """Installs a small imitation of Ray. tests/switch uses real ones."""
+    """Installs a small imitation of Ray. tests/compat/switch uses real ones."""
     files = {
         "ray/__init__.py": "",
         "ray/_version.py": f"version, commit = {version!r}, 'abc'",

@@ -125,7 +125,7 @@ def keep_five_gigabytes(kind: str) -> None:
         print(int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[0]) * 1024 // 10**6)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_program_keeps_five_gigabytes_of_small_values_with_a_store_of_one(kind: str) -> None:
@@ -138,7 +138,7 @@ def test_a_program_keeps_five_gigabytes_of_small_values_with_a_store_of_one(kind
     assert node < 2200
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_530_actors_start() -> None:
     mobula.init(num_cpus=2)
@@ -152,7 +152,7 @@ def test_530_actors_start() -> None:
     assert sum(mobula.get([actor.one.remote() for actor in actors])) == 530
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.timeout(600)
 def test_every_task_may_ask_for_another_amount_of_memory() -> None:
     mobula.init(num_cpus=2)

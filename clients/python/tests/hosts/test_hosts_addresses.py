@@ -3,7 +3,7 @@
 import pytest
 from support.eventually import eventually
 
-pytestmark = pytest.mark.long(heavy=True)
+pytestmark = pytest.mark.long
 
 _TASK = """python -c '
 import mobula, socket

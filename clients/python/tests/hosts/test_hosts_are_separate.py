@@ -2,7 +2,7 @@
 
 import pytest
 
-pytestmark = pytest.mark.long(heavy=True)
+pytestmark = pytest.mark.long
 
 _ROUND_TRIP = """python -c '
 import socket, time

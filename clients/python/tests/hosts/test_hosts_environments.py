@@ -9,7 +9,7 @@ import pytest
 from support.eventually import eventually
 from support.wheels import wheel
 
-pytestmark = pytest.mark.long(heavy=True)
+pytestmark = pytest.mark.long
 
 ROOT = Path(__file__).resolve().parents[4]
 VENV = "/home/team/venv"

@@ -3,7 +3,7 @@
 import pytest
 from support.eventually import eventually
 
-pytestmark = pytest.mark.long(heavy=True)
+pytestmark = pytest.mark.long
 
 _FLAGS = "--detach --dir /tmp/node --metrics-port 9000"
 _SCRAPE = """python -c 'import urllib.request as u; \

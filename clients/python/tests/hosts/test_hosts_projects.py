@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from support.wheels import wheel
 
-pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 BIN = Path(__file__).resolve().parents[4] / ".bin"
 VERSION = "{}.{}".format(*sys.version_info)

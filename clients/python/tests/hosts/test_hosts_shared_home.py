@@ -2,7 +2,7 @@
 
 import pytest
 
-pytestmark = pytest.mark.long(heavy=True)
+pytestmark = pytest.mark.long
 
 _DIRECTORY = """python -c 'import mobula; print(mobula.init()["session_dir"])'"""
 

@@ -1,6 +1,6 @@
 """examples/ledger on three servers, under kills, partitions, power cuts and new releases.
 
-``make ledger-test`` runs it.
+``make hosts-test`` runs it.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import pytest
 from support.eventually import eventually
 from support.hosts import Host, Hosts
 
-pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(1100)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1100)]
 
 _ROOT = Path(__file__).resolve().parents[4]
 _FLAGS = "--detach --cpus 1 --gpus 0 --store-bytes 256MiB --lease 5s"

@@ -1,6 +1,6 @@
 """Submissions on three servers with a lease of ten seconds, under partitions and power cuts.
 
-``make long-jobs-test`` runs them.
+``make hosts-test`` runs them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import pytest
 from support.eventually import eventually
 from support.hosts import Host, Hosts
 
-pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
 _FLAGS = "--detach --cpus 1 --gpus 0 --store-bytes 256MiB"
 _BEYOND_A_LINK_S = 30  # A link that carries no packets has closed by then.

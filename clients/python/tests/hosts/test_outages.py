@@ -15,7 +15,7 @@ import pytest
 from support.eventually import eventually
 from support.hosts import Host, Hosts
 
-pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
 _FLAGS = "--detach --cpus 1 --gpus 0 --store-bytes 256MiB"
 _PID = "$(cat $(find .cache -name pid))"

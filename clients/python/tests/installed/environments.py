@@ -125,7 +125,7 @@ class Environment:
         flags += (
             "-q",
             "-m",
-            "not long(heavy=True)",
+            "",
             "-p",
             "no:cacheprovider",
             f"--numprocesses={jobs}",

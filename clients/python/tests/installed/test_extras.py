@@ -18,7 +18,7 @@ def test_the_core_runs_alone(wheel: Path, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "extra",
-    [pytest.param(each, marks=pytest.mark.long(heavy=True) if each in TABLE_FORMATS else ()) for each in EXTRAS],
+    [pytest.param(each, marks=pytest.mark.long if each in TABLE_FORMATS else ()) for each in EXTRAS],
 )
 def test_a_library_runs_with_only_its_extra(wheel: Path, tmp_path: Path, extra: str) -> None:
     Environment(tmp_path, f"{wheel}[{extra}]", *NEEDED_BY_PROGRAM.get(extra, ()), constraints=pins()).run_program(extra)
@@ -28,7 +28,7 @@ def test_arrays_pass_between_tasks_actors_and_joblib(wheel: Path, tmp_path: Path
     Environment(tmp_path, wheel, "numpy", "joblib", constraints=pins()).run(PROGRAMS / "arrays.py")
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_pip_installs_from_a_git_url_as_the_manual_says(binary: str, tmp_path: Path) -> None:
     """pip clones the last commit. tests/distribution/test_package.py covers the build of the binary."""
     (requirement,) = re.findall(r"pip install '(.* @ git\+.*)'", (ROOT / "docs" / "start" / "install.md").read_text())

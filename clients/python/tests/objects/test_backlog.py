@@ -13,7 +13,7 @@ import pytest
 from support.eventually import SECONDS
 from support.nodes import Nodes, environment, nodes
 
-pytestmark = pytest.mark.long(heavy=True)
+pytestmark = pytest.mark.long
 
 PRELUDE = """
 import os, signal

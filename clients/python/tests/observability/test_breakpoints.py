@@ -114,7 +114,7 @@ def pausing(**options: Any) -> Any:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(1, 6))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))])
 def test_pdb_answers_as_in_a_direct_call(project: Path, seed: int) -> None:
     path = project / "work.py"
     path.write_text(SOURCE)
@@ -176,7 +176,7 @@ def test_a_breakpoint_in_a_forked_child_is_an_error() -> None:
     assert mobula.get(mobula.remote(fork).remote(), timeout=SECONDS) == 7
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_stepping_stays_out_of_the_runtime_and_leaves_nothing_in_the_worker() -> None:
     def nested(held: list[Any]) -> int:
         from mobula.ray.util import pdb
@@ -193,7 +193,7 @@ def test_stepping_stays_out_of_the_runtime_and_leaves_nothing_in_the_worker() ->
     assert mobula.get([ref, mobula.remote(lambda: sys.gettrace()).remote()], timeout=SECONDS) == [3, None]
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_quit_fails_the_task_without_a_post_mortem() -> None:
     ref = pausing(runtime_env=POST_MORTEM).remote(1)
     assert debug("quit\n").endswith("The task has failed.\n")
@@ -201,13 +201,13 @@ def test_quit_fails_the_task_without_a_post_mortem() -> None:
         mobula.get(ref, timeout=SECONDS)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize("variable", ["PYTHONBREAKPOINT", "MOBULA_DEBUG_WAIT_SECONDS"])
 def test_a_task_continues_without_a_terminal(variable: str) -> None:
     assert mobula.get(pausing(runtime_env={"env_vars": {variable: "0"}}).remote(1), timeout=SECONDS) == 1
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_the_terminal_exits_if_the_worker_is_killed(binary: str) -> None:
     ref = pausing(max_retries=0).remote(1)
     with attached(binary) as terminal:
@@ -218,7 +218,7 @@ def test_the_terminal_exits_if_the_worker_is_killed(binary: str) -> None:
         mobula.get(ref, timeout=SECONDS)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_the_task_continues_only_after_its_terminal_is_killed(binary: str) -> None:
     ref = pausing(runtime_env={"env_vars": {"MOBULA_DEBUG_WAIT_SECONDS": "15"}}).remote(1)
     with attached(binary):
@@ -226,7 +226,7 @@ def test_the_task_continues_only_after_its_terminal_is_killed(binary: str) -> No
     assert mobula.get(ref, timeout=SECONDS) == 1
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_another_terminal_takes_over(binary: str) -> None:
     ref = pausing().remote(1)
     with attached(binary) as first:
@@ -236,7 +236,7 @@ def test_another_terminal_takes_over(binary: str) -> None:
     assert mobula.get(ref, timeout=SECONDS) == 5
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_a_ninth_task_skips_its_breakpoint(binary: str) -> None:
     _, paused = mobula.wait([pausing(num_cpus=0).remote(i) for i in range(9)], timeout=2 * SECONDS)
     await_paused(8)
@@ -245,7 +245,7 @@ def test_a_ninth_task_skips_its_breakpoint(binary: str) -> None:
         mobula.cancel(ref)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_a_thread_without_a_task_pauses() -> None:
     def pause(x: int) -> int:
         breakpoint()
@@ -274,7 +274,7 @@ mobula.get(Kept.remote().__ray_ready__.remote())
 """
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize(("concurrency", "keyword"), [(1, "def"), (2, "def"), (2, "async def")])
 def test_a_detached_actor_pauses_after_its_job_has_ended(concurrency: int, keyword: str) -> None:
     run(sys.executable, "-c", DETACHED.format(concurrency, keyword))

@@ -355,7 +355,7 @@ class Peer:
         pass
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_a_deadlock_between_actors_on_two_nodes_is_reported(cli: Commands) -> None:
     near = Peer.remote()
     far = Peer.options(**FAR).remote()

@@ -5,9 +5,3 @@
 parts together. ``on_hosts`` has the cluster and the faults for separate hosts, where the ``driver`` is a process of its
 own.
 """
-
-import sys
-from pathlib import Path
-
-# Under "python -m tests.random_programs", there is no pytest to put the package support on the path.
-sys.path.append(str(Path(__file__).resolve().parents[1]))

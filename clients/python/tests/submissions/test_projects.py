@@ -91,7 +91,7 @@ def test_an_edit_of_the_source_keeps_the_installed_dependencies(head: Node, proj
     assert submit(head, project, "uv run --locked main.py").split()[-2:] == ["second", first]
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_a_detached_actor_keeps_its_packages_after_the_submission(head: Node, project: Path) -> None:
     (project / "main.py").write_text("""
 import ray
@@ -108,12 +108,12 @@ ray.get(Kept.remote().find.remote("os"))
         mobula.kill(kept)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_py_executable_may_be_uv_run_without_an_interpreter(head: Node, project: Path) -> None:
     assert "found first" in submit(head, project, "python main.py", py_executable="uv run")
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_an_environment_that_the_command_creates_keeps_its_own_modules(head: Node, tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text("import os; os.environ['CUSTOMIZED'] = 'yes'")
     (tmp_path / "main.py").write_text("""
@@ -164,7 +164,7 @@ def test_a_new_environment_has_its_own_pip_and_its_own_google_packages(head: Nod
     assert "maps imported" in submit(head, tmp_path, command)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_a_project_may_lock_older_dependencies_than_mobula_installs(head: Node, tmp_path: Path) -> None:
     (tmp_path / "main.py").write_text("""
 import ray

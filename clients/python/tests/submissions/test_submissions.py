@@ -464,7 +464,7 @@ def test_a_bad_package_is_refused_and_not_kept(client: JobSubmissionClient, head
     )
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_an_upload_without_a_length_is_cut_off_at_the_limit(head: Node) -> None:
     path = "/api/packages/gcs/endless.zip"
     with contextlib.closing(head.connect()) as connection:
@@ -648,7 +648,7 @@ print("driver", sys.prefix)
 """
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_packages_are_installed_for_the_entrypoint_and_for_its_tasks(
     cluster: tuple[Node, Node], tmp_path: Path
 ) -> None:
@@ -690,7 +690,7 @@ mobula.get(Keeper.options(name="keeper", lifetime="detached").remote().read.remo
 """
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_a_detached_actor_keeps_the_working_directory_after_the_submission(
     client: JobSubmissionClient, tmp_path: Path
 ) -> None:
@@ -728,7 +728,7 @@ def test_records_survive_a_restart_and_what_was_running_has_failed(binary: str) 
         assert client_of(node).get_job_info(impossible).error_type == JobErrorType.JOB_SUPERVISOR_ACTOR_START_TIMEOUT
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.short_lease
 def test_submissions_survive_the_loss_of_a_server_unless_it_has_run_them(binary: str, tmp_path: Path) -> None:
     with nodes(binary) as group:

@@ -21,7 +21,6 @@ from support.submissions import client_of, finish, first_line, is_gone, output_o
 
 from mobula.job_submission import JobErrorType, JobStatus
 
-heavy = pytest.mark.long(heavy=True)
 FAR: dict[str, Any] = {"entrypoint_resources": {"far": 1}}
 
 
@@ -49,7 +48,7 @@ def await_log(node: Node, submission: str, text: str) -> None:
     eventually(lambda: text in node.call("GET", f"/api/jobs/{submission}/logs")[1], f"{text!r} in the log")
 
 
-@pytest.mark.parametrize("how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=heavy)])
+@pytest.mark.parametrize("how", [signal.SIGKILL, pytest.param(signal.SIGTERM, marks=pytest.mark.long)])
 def test_running_and_waiting_submissions_survive_their_owner(
     group: Nodes, head: Node, tmp_path: Path, how: signal.Signals
 ) -> None:
@@ -90,7 +89,7 @@ def test_running_and_waiting_submissions_survive_their_owner(
     )
 
 
-@heavy
+@pytest.mark.long
 def test_a_new_owner_keeps_the_order_and_the_end_of_a_long_log_and_can_stop(group: Nodes, tmp_path: Path) -> None:
     head = group.start("head", "up", "--listen", "127.0.0.1", "--resource", "far=1")
     owner = group.start("owner", *head.join_arguments())
@@ -136,7 +135,7 @@ mobula.kill(late)
 """
 
 
-@heavy
+@pytest.mark.long
 def test_a_detached_actor_that_starts_after_the_death_of_its_owner_lives_until_it_is_killed(
     group: Nodes, tmp_path: Path
 ) -> None:
@@ -154,7 +153,7 @@ def test_a_detached_actor_that_starts_after_the_death_of_its_owner_lives_until_i
     assert output_of(client, "echo free", **FAR) == "free\n"
 
 
-@heavy
+@pytest.mark.long
 def test_a_draining_owner_passes_on_its_waiting_submissions(group: Nodes, head: Node) -> None:
     owner = group.start("owner", *head.join_arguments())
     waiting = client_of(owner).submit_job(entrypoint="true", **FAR)
@@ -205,7 +204,7 @@ def test_which_failures_use_a_retry(head: Node) -> None:
     assert is_gone(pid)
 
 
-@heavy
+@pytest.mark.long
 def test_retries_are_refused_for_packages_that_the_control_plane_cannot_keep(head: Node, tmp_path: Path) -> None:
     client = client_of(head)
     for mebibytes, status in [(33, 413), (22, 0), (22, 0), (22, 507)]:
@@ -224,7 +223,7 @@ def test_retries_are_refused_for_packages_that_the_control_plane_cannot_keep(hea
             assert output_of(client, "ls", entrypoint_num_cpus=1, **options) == "large\n"
 
 
-@heavy
+@pytest.mark.long
 def test_a_restarted_cluster_retries_and_a_restored_one_does_so_only_on_request(
     group: Nodes, head: Node, tmp_path: Path
 ) -> None:
@@ -253,7 +252,7 @@ def test_a_restarted_cluster_retries_and_a_restored_one_does_so_only_on_request(
         assert restored.call("GET", "/api/jobs/", token=token)[0] == 403
 
 
-@heavy
+@pytest.mark.long
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
 def test_a_single_node_continues_its_submissions_after_a_restart(group: Nodes, how: signal.Signals) -> None:
     node = group.start("node", "up", "--resource", "far=1")
@@ -311,7 +310,7 @@ assert [result.metrics["step"] for result in tuner.fit()] == [4]
 """
 
 
-@heavy
+@pytest.mark.long
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM])
 @pytest.mark.parametrize("program", [TRAIN, TUNE], ids=["train", "tune"])
 def test_a_retry_continues_from_the_checkpoint(

@@ -1,4 +1,4 @@
-"""Where tests read /proc. tests/portable/without_linux.py hides the usual place from Mobula."""
+"""Where tests read /proc. tests/compat/portable/without_linux.py hides the usual place from Mobula."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""The mark ``long`` and the option ``--shard`` choose the right tests."""
+"""The folders and the mark ``long`` choose the right tests."""
 
 import os
 import subprocess
@@ -18,15 +18,12 @@ def _collect(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True)
 
 
-def test_a_shard_has_the_quick_tests_of_whole_files(tmp_path: Path) -> None:
-    for name in "abc":
-        tests = "def test_1(): pass\ndef test_2(): pass\n@pytest.mark.long(heavy=True)\ndef test_3(): pass\n"
-        (tmp_path / f"test_{name}.py").write_text(f"import pytest\n{tests}")
-    shards = [_collect(tmp_path, "--shard", shard).stdout.split() for shard in ("1/2", "2/2")]
-    assert [[word for word in words if "::" in word] for words in shards] == [
-        ["test_a.py::test_1", "test_a.py::test_2", "test_c.py::test_1", "test_c.py::test_2"],
-        ["test_b.py::test_1", "test_b.py::test_2"],
-    ]
+def test_a_plain_run_has_only_the_quick_ordinary_tests(tmp_path: Path) -> None:
+    for name in ("calls", "compat", "search"):
+        (tmp_path / name).mkdir()
+        tests = "import pytest\ndef test_1(): pass\n@pytest.mark.long\ndef test_2(): pass\n"
+        (tmp_path / name / f"test_{name}.py").write_text(tests)
+    assert [word for word in _collect(tmp_path).stdout.split() if "::" in word] == ["calls/test_calls.py::test_1"]
 
 
 def test_a_misspelt_option_of_the_mark_is_refused(tmp_path: Path) -> None:

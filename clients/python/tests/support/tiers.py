@@ -1,11 +1,7 @@
 """The two tiers of tests. A test is quick unless it has the mark ``long``, and a plain ``pytest`` runs the quick tests.
 
-`make slow` runs a long test, and repeats those of the core on other interpreters, with remote drivers and on the
-portable back end. An option of the mark changes that:
-
-- With ``ci=True``, CI runs the test too. Use it for a test of the packages, the docs or another tool such as pip.
-- With ``heavy=True``, `make slow` runs the test in one configuration only. Use it if the test takes minutes, installs
-  packages or needs the machine for itself.
+With the option ``ci=True``, every run of CI has the test, although it is long. Use it for a test of the packages, the
+docs or another tool such as pip.
 
 The mark ``quick_cases`` keeps some cases of a parametrized test quick, and makes the other cases long.
 """
@@ -16,14 +12,14 @@ from collections.abc import Sequence
 
 import pytest
 
-_OPTIONS: tuple[dict[str, bool], ...] = ({}, {"ci": True}, {"heavy": True})
+_OPTIONS: tuple[dict[str, bool], ...] = ({}, {"ci": True})
 
 
 def check_options(item: pytest.Item) -> None:
     """Refuses an unknown option of the mark ``long``, with which the test would miss its stage."""
     for mark in item.iter_markers("long"):
         if mark.args or mark.kwargs not in _OPTIONS:
-            pytest.fail(f"{item.name}: the mark long takes either ci=True, heavy=True or nothing.", pytrace=False)
+            pytest.fail(f"{item.name}: the mark long takes either ci=True or nothing.", pytrace=False)
 
 
 def mark_other_cases(cases: Sequence[pytest.Function]) -> None:

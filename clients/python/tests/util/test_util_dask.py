@@ -1,4 +1,4 @@
-"""Dask's graphs as tasks. All of its collections are tried by tests/third_party/programs/dask_collections.py."""
+"""Dask's graphs as tasks. All of its collections are tried by tests/compat/third_party/programs/dask_collections.py."""
 
 from __future__ import annotations
 

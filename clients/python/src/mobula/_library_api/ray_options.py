@@ -3,8 +3,8 @@
 Each is implemented, a hint that cannot change a result, or refused.
 
 A library refuses what it does not implement with ``unsupported``. ``ray_keywords`` and ``refuse_attributes`` cover the
-keywords and the attributes that only Ray has. tests/libraries/ray_api compares the libraries with an installed Ray, and
-fails for a name that none of these covers.
+keywords and the attributes that only Ray has. tests/compat/libraries/ray_api compares the libraries with an installed
+Ray, and fails for a name that none of these covers.
 
 tests/libraries/option_tables lists Mobula's own options, each with its test.
 """

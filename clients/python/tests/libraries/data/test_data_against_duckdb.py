@@ -19,7 +19,7 @@ from mobula.data.expressions import col, monotonically_increasing_id, random
 
 pytestmark = pytest.mark.usefixtures("node")
 
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(1, 12))]
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12))]
 ROWS = 120
 
 

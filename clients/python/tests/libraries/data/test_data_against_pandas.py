@@ -16,9 +16,7 @@ from mobula.data.preprocessors import OrdinalEncoder, SimpleImputer, StandardSca
 
 pytestmark = pytest.mark.usefixtures("node")
 
-each_seed = pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(1, 8))]
-)
+each_seed = pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 8))])
 SIZES = ["tiny", "small", "unused", "medium", "large"]
 ROWS = 60
 

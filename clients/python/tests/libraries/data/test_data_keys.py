@@ -17,7 +17,7 @@ from mobula.data._blocks.keys import Groups, Order
 from mobula.data._blocks.sorting import SortedKeys
 from mobula.data._engine.joins import Join
 
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(1, 8))]
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 8))]
 NUMBERS = [f"{sign}int{bits}" for sign in ("", "u") for bits in (8, 16, 32, 64)] + ["float32", "float64"]
 KINDS = [
     *NUMBERS,

@@ -44,7 +44,7 @@ def test_a_task_that_gives_ten_stores_waits_for_its_reader(small_store, tmp_path
     assert "Running with a budget of 20.0 MiB" in capsys.readouterr().out
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_ten_stores_are_shuffled_and_sorted(small_store):
     rows = data.range_tensor(ROWS, shape=(ROW // 8,)).map_batches(lambda batch: {**batch, "id": batch["data"][:, 0]})
     ends = rows.random_shuffle().sort("id").map_batches(lambda batch: {"end": batch["data"][:, -1]})

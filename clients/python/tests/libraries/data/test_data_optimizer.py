@@ -23,7 +23,7 @@ from mobula.data.expressions import col, lit, monotonically_increasing_id, udf
 
 pytestmark = pytest.mark.usefixtures("node")
 
-SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(1, 12))]
+SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12))]
 PIPELINES_PER_SEED = 20
 
 

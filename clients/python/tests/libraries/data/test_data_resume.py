@@ -462,7 +462,7 @@ def test_min_rows_per_file_holds_after_a_filter_and_an_empty_input_succeeds(job)
     assert [pq.read_metadata(path).num_rows for path in sorted(job.out.iterdir())] == [3, 3, 1]
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_portions_stay_small_if_a_function_makes_rows_much_larger(job):
     ds = job.checkpointed(data.range(4000))
     ds.context.target_max_block_size = 1 << 20
@@ -471,7 +471,7 @@ def test_portions_stay_small_if_a_function_makes_rows_much_larger(job):
     assert len(job.column()) == 4000 and max(stage.held_bytes_max for stage in large._stats.stages) < 2 << 20
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_a_write_resumes_on_s3(job):
     with s3_server(job.folder) as address:
         uri = f"s3://{USER}:{SECRET}@bucket/{{}}?endpoint_override={address}&scheme=http&region=us-east-1&allow_bucket_creation=true".format

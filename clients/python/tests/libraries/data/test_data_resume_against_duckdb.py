@@ -46,9 +46,7 @@ def attempt(monkeypatch):
     return run
 
 
-@pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=pytest.mark.long(heavy=True) if seed else []) for seed in range(30)]
-)
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.long if seed else []) for seed in range(30)])
 def test_random_plans_resume_after_crashes(node, attempt, tmp_path, seed):
     plan = Plan(tmp_path, seed).create()
     draw = random.Random(seed)
@@ -59,7 +57,7 @@ def test_random_plans_resume_after_crashes(node, attempt, tmp_path, seed):
 
 @pytest.mark.long
 @pytest.mark.parametrize("is_local", [True, False])
-@pytest.mark.parametrize("stride", [11, pytest.param(1, marks=pytest.mark.long(heavy=True))])
+@pytest.mark.parametrize("stride", [11, pytest.param(1, marks=pytest.mark.long)])
 def test_a_write_resumes_after_a_crash_at_each_file_operation(node, attempt, tmp_path, is_local, stride):
     options = {
         "partition_cols": ["g"],
@@ -80,7 +78,7 @@ def test_a_write_resumes_after_a_crash_at_each_file_operation(node, attempt, tmp
     assert number > 40
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.short_lease
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", range(100, 106))

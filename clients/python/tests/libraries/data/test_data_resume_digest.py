@@ -97,7 +97,7 @@ FILES = {
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "variables", [{}, pytest.param({"MODELS": "1"}, marks=pytest.mark.long(heavy=True))], ids=["values", "models"]
+    "variables", [{}, pytest.param({"MODELS": "1"}, marks=pytest.mark.long)], ids=["values", "models"]
 )
 def test_a_program_resumes_in_another_directory_unless_it_has_changed(binary, tmp_path, variables):
     def attempt(number, files, *arguments, **more):

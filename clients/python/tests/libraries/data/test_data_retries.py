@@ -18,7 +18,7 @@ CASES = [
         operator,
         workers,
         seed,
-        marks=[] if seed == 0 and at % 2 == (workers == "actors") else pytest.mark.long(heavy=True),
+        marks=[] if seed == 0 and at % 2 == (workers == "actors") else pytest.mark.long,
     )
     for at, operator in enumerate(OPERATORS)
     for workers in ("tasks", "actors")

@@ -29,10 +29,7 @@ pytestmark = pytest.mark.usefixtures("node")
 
 SEEDS = [
     pytest.param(range(30), id="few"),
-    *(
-        pytest.param(range(n, n + 200), id=f"from {n}", marks=pytest.mark.long(heavy=True))
-        for n in range(30, 1000, 200)
-    ),
+    *(pytest.param(range(n, n + 200), id=f"from {n}", marks=pytest.mark.long) for n in range(30, 1000, 200)),
 ]
 
 CELLS = [

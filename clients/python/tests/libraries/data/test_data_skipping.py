@@ -22,7 +22,7 @@ from mobula.data._engine.conditions import AllOf, AnyOf, Comparison
 from mobula.data._io import arrow_filters, parquet_footers
 from mobula.data.expressions import col
 
-SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(2, 30))]
+SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 30))]
 BERLIN = ZoneInfo("Europe/Berlin")
 NIGHT = datetime(2024, 10, 27, 0, 30)  # Berlin's clocks go back half an hour later, in UTC.
 TIMES = [NIGHT + timedelta(minutes=20 * step) for step in range(6)]

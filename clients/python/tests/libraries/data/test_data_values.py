@@ -71,7 +71,7 @@ def test_a_function_that_changes_no_value_keeps_values_and_type(kind):
     check_unchanged(kind, 0)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize("kind", TYPES, ids=str)
 def test_a_function_that_changes_no_value_keeps_values_and_type_for_many_seeds(kind):
     for seed in range(1, 15):

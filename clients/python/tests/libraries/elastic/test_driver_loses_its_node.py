@@ -13,7 +13,7 @@ import pytest
 from support.eventually import SECONDS, eventually
 from support.nodes import environment, nodes
 
-pytestmark = pytest.mark.long(heavy=True)
+pytestmark = pytest.mark.long
 
 START = """
 import os, pathlib, time, mobula

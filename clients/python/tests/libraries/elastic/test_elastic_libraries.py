@@ -15,7 +15,7 @@ from mobula.autoscaler import request_resources
 from mobula.serve.exceptions import DeployError
 from mobula.util import collective, state
 
-pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 
 MOST = 2
 CONFIG = """

@@ -61,12 +61,12 @@ ES = {"episodes_per_batch": 20, "lr": 0.1, "eval_prob": 0.2, "report_length": 8}
             100,
             200_000,
             id="A3C in any order",
-            marks=pytest.mark.long(heavy=True),
+            marks=pytest.mark.long,
         ),
         pytest.param(small("ES", **ES, num_env_runners=2), 150, 400_000, id="ES"),
     ],
 )
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long(heavy=True)) for seed in range(1, 6))])
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 6))])
 def test_it_learns(node, config, goal, steps_max, seed):
     algorithm = config.debugging(seed=seed).build_algo()
     try:

@@ -157,7 +157,7 @@ def buffers(policy):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "name", ["PPO", "A3C", *(pytest.param(name, marks=pytest.mark.long(heavy=True)) for name in ("DQN", "ES"))]
+    "name", ["PPO", "A3C", *(pytest.param(name, marks=pytest.mark.long) for name in ("DQN", "ES"))]
 )
 def test_runners_have_all_buffers(node, name):
     algorithm = build(Stateful, name, num_env_runners=1)

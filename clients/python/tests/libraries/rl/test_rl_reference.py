@@ -8,7 +8,7 @@ import pytest
 
 from mobula import rl
 
-pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 SEEDS = range(3)
 PIECES = 5

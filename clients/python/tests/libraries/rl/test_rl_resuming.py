@@ -83,7 +83,7 @@ def test_a_restored_run_equals_an_uninterrupted_one(name, module, saved_after, t
         pytest.param(
             "DQN",
             {"num_env_runners": 1, "rl_module_spec": rl.RLModuleSpec(Stateful)},
-            marks=pytest.mark.long(heavy=True),
+            marks=pytest.mark.long,
         ),
     ],
 )

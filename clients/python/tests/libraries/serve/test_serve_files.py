@@ -128,7 +128,7 @@ def test_build_writes_what_ray_writes(command):
     assert ours == rays
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_start_and_run_without_blocking_leave_serve_running(command, monkeypatch):
     monkeypatch.setenv("MOBULA_ADDRESS", mobula.init(num_cpus=2)["address"])
     url = command("start", "--http-port", "0").split()[-1]

@@ -216,7 +216,7 @@ def test_a_replica_has_its_placement_group_environment_and_log(url, tmp_path):
     eventually(lambda: mobula.available_resources().get("CPU") == 4)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_requests_are_refused_when_no_replica_starts_any_more(url):
     h = serve.run(saying(None, autoscaling_config={"min_replicas": 0}))
     with pytest.raises(serve.exceptions.DeploymentUnavailableError, match="no model"):

@@ -65,7 +65,7 @@ def describe(latencies):
     return f"{len(latencies)} requests, median {cuts[49]:.1f} ms, 99th percentile {cuts[98]:.1f} ms"
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.usefixtures("binary")
 def test_an_application_answers_beside_two_leaks_and_32_spinning_threads():
     @serve.deployment

@@ -155,7 +155,7 @@ def test_the_controller_of_an_earlier_version_is_refused_and_can_be_shut_down():
         mobula.shutdown()
 
 
-@pytest.mark.parametrize("controller_node", ["head", pytest.param("member", marks=pytest.mark.long(heavy=True))])
+@pytest.mark.parametrize("controller_node", ["head", pytest.param("member", marks=pytest.mark.long)])
 def test_a_drain_moves_replicas_and_loses_no_request(nodes, controller_node):
     nodes.start("head", 2)
     nodes.start("member", 2)
@@ -173,7 +173,7 @@ def test_a_drain_moves_replicas_and_loses_no_request(nodes, controller_node):
     assert {node for node, _ in places(urls[head])} == {head}
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["kill", "down", "drain"])
 @pytest.mark.short_lease
 def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how):
@@ -203,7 +203,7 @@ def test_an_application_outlives_the_node_from_which_it_was_deployed(nodes, how)
     assert handle.remote().result().startswith(head)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.short_lease
 def test_a_replica_in_a_placement_group_outlives_the_node_of_its_launcher(nodes):
     nodes.start("head", 2)
@@ -220,7 +220,7 @@ def test_a_replica_in_a_placement_group_outlives_the_node_of_its_launcher(nodes)
     eventually(lambda: mobula.available_resources().get("CPU") == 2)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_applications_come_back_after_a_restart(nodes):
     nodes.start("head", 2)
     nodes.deploy("head", 1)
@@ -233,7 +233,7 @@ def test_applications_come_back_after_a_restart(nodes):
     assert "where:app" in nodes.command("head", "serve", "config")
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_serve_that_is_not_detached_stops_with_its_program(nodes):
     nodes.start("head", 2)
     mobula.init(str(nodes.root / "head"))

@@ -43,7 +43,7 @@ KEYS = ("run#2", "my data", "münchen", "run?2", "100%", "a+b&c=d", "run[1]", "r
 
 def on(*kinds, quick=()):
     cases = [
-        pytest.param(kind, marks=[] if kind in quick else pytest.mark.long(heavy=True))
+        pytest.param(kind, marks=[] if kind in quick else pytest.mark.long)
         for kind in kinds or ("local", "flat", *SERVERS)
     ]
     return pytest.mark.parametrize("bucket", cases, indirect=True)

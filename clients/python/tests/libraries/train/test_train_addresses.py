@@ -30,7 +30,7 @@ with pytest.raises(OSError, match="--advertise"):
     run_in_namespaces(HOSTS + '"$PYTHON" "$DIR/program.py"', program, binary)
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.parametrize(("near", "far"), [("near.example", "far.example"), ("fd77::1", "fd77::2")])
 def test_torch_trains_across_nodes(binary, near, far):
     pytest.importorskip("torch")

@@ -12,7 +12,7 @@ from mobula import data, train, tune
 from mobula.train import sgd
 from mobula.train.torch import TorchTrainer, enable_reproducibility
 
-pytestmark = [pytest.mark.long(heavy=True), pytest.mark.timeout(600), pytest.mark.usefixtures("node")]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600), pytest.mark.usefixtures("node")]
 
 
 def fit(loop, tmp_path, **options):

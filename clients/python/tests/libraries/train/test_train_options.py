@@ -210,7 +210,7 @@ def test_enable_reproducibility_uses_its_seed(monkeypatch):
     assert (torch.initial_seed(), random.random()) == (5, random.Random(5).random())
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("plain", [False, True])
 def test_the_options_and_hooks_of_an_operator_take_effect(node, plain):

@@ -145,8 +145,8 @@ def reports(trainer, function, size, storage):
     ("trainer", "size"),
     [
         (TorchTrainer, 2),
-        pytest.param(train.DataParallelTrainer, 3, marks=pytest.mark.long(heavy=True)),
-        pytest.param(TorchTrainer, 4, marks=pytest.mark.long(heavy=True)),
+        pytest.param(train.DataParallelTrainer, 3, marks=pytest.mark.long),
+        pytest.param(TorchTrainer, 4, marks=pytest.mark.long),
     ],
 )
 def test_each_row_is_seen_once_in_an_epoch(node, tmp_path, trainer, size):
@@ -198,9 +198,7 @@ def read_changing_samplers():
     train.report({"failed": failed})
 
 
-@pytest.mark.parametrize(
-    "trainer", [TorchTrainer, pytest.param(train.DataParallelTrainer, marks=pytest.mark.long(heavy=True))]
-)
+@pytest.mark.parametrize("trainer", [TorchTrainer, pytest.param(train.DataParallelTrainer, marks=pytest.mark.long)])
 def test_a_sampler_that_begins_to_differ_between_ranks_is_an_error(node, tmp_path, trainer):
     first, second = (report["failed"] for report in reports(trainer, read_changing_samplers, 2, tmp_path))
     assert first | second == {"begins to shuffle": (2, True), "begins to divide": (2, True)}

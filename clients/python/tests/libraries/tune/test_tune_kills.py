@@ -144,7 +144,7 @@ def copy_at_each_write(patch, storage):
     ("name", "points"),
     [
         *((name, 4) for name in list(SEARCHES)[:4]),
-        *(pytest.param(name, None, marks=pytest.mark.long(heavy=True)) for name in SEARCHES),
+        *(pytest.param(name, None, marks=pytest.mark.long) for name in SEARCHES),
     ],
 )
 def test_a_search_that_is_killed_at_any_point_gives_the_same_trials(tmp_path, name, points):

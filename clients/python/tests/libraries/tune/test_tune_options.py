@@ -498,7 +498,7 @@ def test_plateau_stoppers_take_their_parameters(stops, at):
 
 
 def test_the_options_of_the_wandb_callback_reach_wandb(tmp_path, monkeypatch):
-    """tests/third_party runs the callback with the real package."""
+    """tests/compat/third_party runs the callback with the real package."""
     from mobula.tune.integration.wandb import WandbLoggerCallback
 
     monkeypatch.setitem(sys.modules, "wandb", wandb := mock.Mock())
@@ -529,7 +529,7 @@ def test_the_options_of_the_wandb_callback_reach_wandb(tmp_path, monkeypatch):
     ]
 
 
-@pytest.mark.long(heavy=True)
+@pytest.mark.long
 def test_the_lightning_callback_chooses_hooks_metrics_and_checkpoints(monkeypatch):
     module = importlib.import_module("mobula.tune.integration.pytorch_lightning")
     seen = []

@@ -59,7 +59,7 @@ def subtree(root):
     return Storage(pyarrow.fs.SubTreeFileSystem(str(root), pyarrow.fs.LocalFileSystem()), "bucket/runs/{}")
 
 
-@pytest.fixture(params=["subtree", "s3", pytest.param("fsspec", marks=pytest.mark.long(heavy=True))])
+@pytest.fixture(params=["subtree", "s3", pytest.param("fsspec", marks=pytest.mark.long)])
 def storage(request, tmp_path):
     if request.param == "subtree":
         return subtree(tmp_path)
@@ -116,7 +116,7 @@ def test_classes_are_paused_and_cloned(storage):
 
 
 @pytest.mark.quick_cases("subtree-False")
-@pytest.mark.parametrize("tuned", [False, pytest.param(True, marks=pytest.mark.long(heavy=True))])
+@pytest.mark.parametrize("tuned", [False, pytest.param(True, marks=pytest.mark.long)])
 def test_a_training_merges_keeps_and_resumes_its_checkpoints(storage, tuned):
     def loop():
         rank = train.get_context().get_world_rank()

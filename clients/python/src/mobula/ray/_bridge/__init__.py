@@ -14,5 +14,5 @@ the bridge adds. Ray's compiled core is never loaded.
 | serve_routes | answers a node's HTTP routes for Ray's Serve |
 
 To support another release of Ray, add it to
-``_wheel.SUPPORTED``, run tests/libraries/bridge with ``-m long``, and add to ``names`` what the errors name.
+``_wheel.SUPPORTED``, run ``make bridge-test``, and add to ``names`` what the errors name.
 """

@@ -1,0 +1,3 @@
+from installed.conftest import wheel
+
+__all__ = ["wheel"]

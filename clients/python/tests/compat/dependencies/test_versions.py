@@ -1,0 +1,55 @@
+"""The package works with the lowest and the newest version that it allows of each dependency.
+
+Run these tests on Python 3.11, because some of the lowest versions have no wheels for later Pythons.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from installed.environments import EXTRAS, MANIFEST, NEEDED_BY_PROGRAM, PYTEST, Environment, build_wheel, same_versions
+from packaging.requirements import Requirement
+
+pytestmark = pytest.mark.timeout(1200)
+bounds = pytest.mark.parametrize("bound", ["lowest", "newest"])
+
+CORE: list[str] = MANIFEST["project"]["dependencies"]
+SUITE = ("objects/test_values.py", "calls/test_errors.py", "session/test_session.py", "conformance")
+
+
+def at(bound: str, ranges: list[str]) -> list[str]:
+    """Returns the requirements for one end of each range."""
+    if bound == "newest":
+        return ranges
+    lowest = [
+        f"{r.name}=={limit.version}"
+        for r in map(Requirement, ranges)
+        for limit in r.specifier
+        if limit.operator == ">="
+    ]
+    assert len(lowest) == len(ranges), f"each of {ranges} must declare its lowest version"
+    return lowest
+
+
+@bounds
+def test_the_core(wheel: Path, tmp_path: Path, bound: str) -> None:
+    used_by_tests = same_versions("hypothesis", "joblib", "numpy", "pandas", "psutil", "pyarrow")
+    Environment(tmp_path, wheel, *at(bound, CORE), *PYTEST, *used_by_tests).run_tests(*SUITE)
+
+
+@pytest.mark.parametrize("major", [4, 5, 6])
+def test_the_last_release_of_each_earlier_protobuf(wheel: Path, tmp_path: Path, major: int) -> None:
+    Environment(tmp_path, wheel, f"protobuf=={major}.*").run_program("core")
+
+
+@bounds
+@pytest.mark.parametrize("extra", EXTRAS)
+def test_an_extra(wheel: Path, tmp_path: Path, extra: str, bound: str) -> None:
+    requirements = [*at(bound, CORE + EXTRAS[extra]), *NEEDED_BY_PROGRAM.get(extra, ())]
+    Environment(tmp_path, f"{wheel}[{extra}]", *requirements).run_program(extra)
+
+
+@bounds
+def test_the_build_backend(binary: str, tmp_path: Path, bound: str) -> None:
+    build_wheel(tmp_path, binary, Environment(tmp_path, *at(bound, MANIFEST["build-system"]["requires"])).python)
