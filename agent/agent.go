@@ -4,16 +4,16 @@
 // Each node has its own directory:
 //
 //	pid            the process that uses the directory; locked while the process runs
-//	host           the name of the machine on which the node ran last; only on a durable node
+//	host           the name of the machine on which the node ran last; only on a persistent node
 //	token          the secret for drivers and tools, created at every start
 //	node.sock      the socket on which drivers open sessions
 //	api.sock       the gRPC socket for the state of the node and for the control plane
 //	runtime/       directories and modules that jobs have sent to their workers since the node started
-//	programs/      the Go programs of durable actors; only on a durable node
+//	programs/      the Go programs of restorable actors; only on a persistent node
 //	metrics/       the metrics of programs, while metrics are served; see package metrics
 //	dashboard.json the dashboard's address and tokens, while it is served; see package dashboard
 //	logs/          the node's log (node.log) and worker output; see package logdir
-//	node, control/ the node's id and epoch, and the control plane's data; only on a durable node
+//	node, control/ the node's id and epoch, and the control plane's data; only on a persistent node
 //
 // The node manager calls a local control plane over api.sock, just as it calls a remote one. A member is a node without
 // a control plane. Package cluster handles everything that involves other nodes, and adds more files to the directory.
@@ -439,8 +439,8 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 	start := service.NewEmbedded
 	if a.cluster != nil {
 		start = a.cluster.NewNode
-	} else if durable, ok := a.control.(nodeStarter); ok {
-		start = durable.NewNode
+	} else if persistent, ok := a.control.(nodeStarter); ok {
+		start = persistent.NewNode
 	}
 	a.node, err = start(cfg)
 	return err

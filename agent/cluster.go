@@ -88,7 +88,7 @@ type ControlPlane interface {
 	Close() error
 }
 
-// nodeStarter is the ControlPlane of a durable node, which needs more than an embedded node manager.
+// nodeStarter is the ControlPlane of a persistent node, which needs more than an embedded node manager.
 type nodeStarter interface {
 	NewNode(kernel.Config) (*service.Node, error)
 }

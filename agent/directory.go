@@ -77,12 +77,12 @@ type directory struct {
 func socketOf(dir string) string { return filepath.Join(dir, apiSocketName) }
 
 // openDirectory locks the directory and prepares it for a new epoch of its node.
-func openDirectory(path string, durable bool) (*directory, error) {
+func openDirectory(path string, persistent bool) (*directory, error) {
 	d, err := holdDirectory(path)
 	if err != nil {
 		return nil, err
 	}
-	if err := d.prepare(durable); err != nil {
+	if err := d.prepare(persistent); err != nil {
 		return nil, errors.Join(err, d.close())
 	}
 	return d, nil
@@ -254,7 +254,7 @@ func Holder(dir string) (pid int, held bool, err error) {
 }
 
 // prepare creates the token, sets the node's id and epoch, and removes the sockets of the previous epoch.
-func (d *directory) prepare(durable bool) error {
+func (d *directory) prepare(persistent bool) error {
 	for _, name := range []string{nodeSocketName, apiSocketName} {
 		if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("remove an old socket: %w", err)
@@ -265,7 +265,7 @@ func (d *directory) prepare(durable bool) error {
 		false); err != nil {
 		return fmt.Errorf("write token: %w", err)
 	}
-	if !durable {
+	if !persistent {
 		_, _ = rand.Read(d.node[:]) // never fails: crypto/rand ends the process instead
 		d.epoch = 1
 		return nil

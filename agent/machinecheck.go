@@ -22,7 +22,7 @@ const (
 // machineCheck looks for limits of the machine that stop a node's work. It opens no file, so it also works when none
 // can be opened.
 type machineCheck struct {
-	control string   // the control plane's directory, which only a durable server has
+	control string   // the control plane's directory, which only a persistent server has
 	dirs    []string // all directories that the node writes to
 }
 

@@ -34,7 +34,7 @@ func OpenAlone(ctx context.Context, host agent.Host) (agent.ControlPlane, error)
 	return standalone{s}, nil
 }
 
-// standalone is the control plane of a durable node without peers.
+// standalone is the control plane of a persistent node without peers.
 type standalone struct{ agent.ControlPlane }
 
 // NewNode starts a node manager that can keep detached actors over a restart.

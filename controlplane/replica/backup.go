@@ -135,12 +135,12 @@ func CheckBackup(backup io.Reader) (*BackupInfo, error) {
 // as ended, and the new cluster starts none of its detached actors, placement groups and submissions. API tokens are
 // left out, because they may have been revoked since.
 func Restore(dir string, backup io.Reader) (*BackupInfo, error) {
-	return restore(dir, backup, keyspace.Fences, keyspace.APITokens, keyspace.DurableActors, keyspace.Snapshots,
+	return restore(dir, backup, keyspace.Fences, keyspace.APITokens, keyspace.RestorableActors, keyspace.Snapshots,
 		keyspace.Uploads, keyspace.DetachedGroups, keyspace.SubmissionOrigin, keyspace.SubmissionPackages)
 }
 
-// RestoreWithDetached is like Restore, but the new cluster restarts the durable actors, reserves the detached placement
-// groups, and takes over the unfinished submissions.
+// RestoreWithDetached is like Restore, but the new cluster restarts the restorable actors, reserves the detached
+// placement groups, and takes over the unfinished submissions.
 func RestoreWithDetached(dir string, backup io.Reader) (*BackupInfo, error) {
 	return restore(dir, backup, keyspace.Fences, keyspace.APITokens)
 }

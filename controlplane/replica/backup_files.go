@@ -22,7 +22,7 @@ type ActorFile struct {
 
 // actorFilesOf lists the Go programs and the large checkpoints of the actors that have a spec.
 func actorFilesOf(v *state.View) (files []ActorFile, err error) {
-	specs, err := v.Records(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.DurableActors})
+	specs, err := v.Records(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.RestorableActors})
 	if err != nil {
 		return nil, fmt.Errorf("list the detached actors: %w", err)
 	}

@@ -192,8 +192,8 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	cause := lossOf(actor, c.GetSpareShutdown())
 	lost := actor.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD
 	switch from := string(c.GetFrom()); {
-	case actor.GetDetached() && durableOf(s).knowsWaiting() && !actor.GetWaiting(),
-		actor.GetDetached() && !durableOf(s).knowsWaiting() && (!lost || len(c.GetJobId()) != idSize),
+	case actor.GetDetached() && restorableOf(s).knowsWaiting() && !actor.GetWaiting(),
+		actor.GetDetached() && !restorableOf(s).knowsWaiting() && (!lost || len(c.GetJobId()) != idSize),
 		s.knowsClaims() && !lost,
 		actor.GetReplacement() != nil && c.GetReadRevision() != 0 && c.GetReadRevision() != actor.GetEndedRevision(),
 		!s.knowsClaims() && !actor.GetDetached() && string(actor.GetHome().GetNodeId()) != from,
@@ -209,7 +209,7 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 	}
 	actor = withoutOffer(actor)
 	actor.Home, actor.EndedUnixNs, actor.EndedRevision = newOwner.GetRef(), 0, 0
-	if actor.GetDetached() && !durableOf(s).knowsWaiting() {
+	if actor.GetDetached() && !restorableOf(s).knowsWaiting() {
 		actor.JobId = c.GetJobId()
 	}
 	actor = s.restartActor(actor, cause, newOwner.GetRef())
@@ -277,8 +277,8 @@ func (s *State) finalizeActor(a *mobulav1.ActorRecord, cause *mobulav1.Cause) *m
 	next := afterDeath(a, cause, s.now, s.advance())
 	s.putActor(next)
 	checkpointsOf(s).delete(string(a.GetActorId()))
-	if a.GetDetached() && durableOf(s).knowsWaiting() {
-		durableOf(s).deleteSpec(a.GetActorId())
+	if a.GetDetached() && restorableOf(s).knowsWaiting() {
+		restorableOf(s).deleteSpec(a.GetActorId())
 	}
 	return next
 }

@@ -24,7 +24,7 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 		return refused
 	}
 	if c.GetKind() == mobulav1.ClaimActor_KIND_DECLINE {
-		return durableOf(s).declineActor(c.GetActorId(), node.GetRef())
+		return restorableOf(s).declineActor(c.GetActorId(), node.GetRef())
 	}
 	actor, refused := s.alive(c.GetActorId())
 	if refused == nil && c.GetKind() == mobulav1.ClaimActor_KIND_HOST {
@@ -59,7 +59,7 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 			Node:    actor.GetHome(),
 		}
 		awaitClaim(s, next)
-		return about(ok(), durableOf(s).loseActor(next, lost))
+		return about(ok(), restorableOf(s).loseActor(next, lost))
 	default:
 		next.Node = actor.GetHome()
 		awaitClaim(s, next)

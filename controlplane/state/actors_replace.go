@@ -92,7 +92,7 @@ func (rp replacements) request(a *mobulav1.ActorRecord, c *mobulav1.ReplaceActor
 		return refuse(mobulav1.ResultCode_RESULT_CODE_NOT_FOUND, "job %x is not known", c.GetJobId())
 	}
 	if r := s.putKey(&mobulav1.PutKey{
-		Namespace: keyspace.DurableActors, Key: nextSpecName(a.GetActorId()), Value: c.GetSpec(),
+		Namespace: keyspace.RestorableActors, Key: nextSpecName(a.GetActorId()), Value: c.GetSpec(),
 	}); r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
 		return r
 	}
@@ -120,11 +120,11 @@ func (rp replacements) onAlive(a *mobulav1.ActorRecord) {
 	if isRequested(a) {
 		rp.askToYield(a)
 	} else if isTrying(a) {
-		spec, _ := s.keys.get(pair(keyspace.DurableActors, nextSpecName(a.GetActorId())))
+		spec, _ := s.keys.get(pair(keyspace.RestorableActors, nextSpecName(a.GetActorId())))
 		s.putActor(rp.end(proto.CloneOf(a), mobulav1.Replacement_PHASE_DONE, ""))
 		// The table has just become smaller by more than this adds.
 		s.put(&mobulav1.Record{Kind: &mobulav1.Record_Key{Key: &mobulav1.KeyRecord{
-			Namespace: keyspace.DurableActors, Key: hex.EncodeToString(a.GetActorId()), Value: spec.GetValue(),
+			Namespace: keyspace.RestorableActors, Key: hex.EncodeToString(a.GetActorId()), Value: spec.GetValue(),
 			Version: s.advance(),
 		}}})
 	}
@@ -134,7 +134,7 @@ func (rp replacements) onAlive(a *mobulav1.ActorRecord) {
 func (rp replacements) wait(a *mobulav1.ActorRecord, why string) *mobulav1.ActorRecord {
 	next := proto.CloneOf(a)
 	next.Unclaimed = true
-	return durableOf(rp.state).loseActor(next,
+	return restorableOf(rp.state).loseActor(next,
 		&mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: why, Node: a.GetNode()})
 }
 
@@ -166,5 +166,5 @@ func (rp replacements) end(
 
 // deleteNextSpec deletes the next spec of an actor, if there is one.
 func (rp replacements) deleteNextSpec(actor []byte) {
-	rp.state.deleteKey(&mobulav1.DeleteKey{Namespace: keyspace.DurableActors, Key: nextSpecName(actor)})
+	rp.state.deleteKey(&mobulav1.DeleteKey{Namespace: keyspace.RestorableActors, Key: nextSpecName(actor)})
 }

@@ -16,10 +16,10 @@ func replaceStep(kind mobulav1.ReplaceActor_Kind, incarnation uint32) *mobulav1.
 	return &mobulav1.Command{Kind: &mobulav1.Command_ReplaceActor{ReplaceActor: m}}
 }
 
-// requestedRig is durableRig after its driver's exit, and after job 11 on node 1 has asked to replace the actor.
+// requestedRig is restorableRig after its driver's exit, and after job 11 on node 1 has asked to replace the actor.
 func requestedRig(t *testing.T) *rig {
 	t.Helper()
-	r := durableRig(t)
+	r := restorableRig(t)
 	r.ok(actorAlive(claimed, 1, 4, 1))
 	r.ok(commit(claimed, version(1, 1), "saved"))
 	r.ok(finishJob(10))
@@ -36,7 +36,7 @@ func (r *rig) wantCode(phase mobulav1.Replacement_Phase, job int, spec string) {
 	r.t.Helper()
 	key := func(name string) *mobulav1.KeyRecord {
 		return r.get(&mobulav1.RecordKey{
-			Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.DurableActors, Name: name,
+			Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.RestorableActors, Name: name,
 		}).GetKey()
 	}
 	a := r.restore().actor(claimed)

@@ -12,13 +12,13 @@ import (
 
 func putSpec(actor int) *mobulav1.Command {
 	m := &mobulav1.PutKey{
-		Namespace: keyspace.DurableActors, Key: hex.EncodeToString(id16(actor)), Value: []byte("spec"),
+		Namespace: keyspace.RestorableActors, Key: hex.EncodeToString(id16(actor)), Value: []byte("spec"),
 	}
 	return &mobulav1.Command{Kind: &mobulav1.Command_PutKey{PutKey: m}}
 }
 
 func dropSpec(actor int) *mobulav1.Command {
-	m := &mobulav1.DeleteKey{Namespace: keyspace.DurableActors, Key: hex.EncodeToString(id16(actor))}
+	m := &mobulav1.DeleteKey{Namespace: keyspace.RestorableActors, Key: hex.EncodeToString(id16(actor))}
 	return &mobulav1.Command{Kind: &mobulav1.Command_DeleteKey{DeleteKey: m}}
 }
 
@@ -29,16 +29,16 @@ func inheritWaiting(from, node int) *mobulav1.Command {
 
 func decline(node int) *mobulav1.Command { return claim(mobulav1.ClaimActor_KIND_DECLINE, node, 0) }
 
-// durableRig has a job on node 3, whose durable actor with one restart is owned by node 4 and runs there. The actor's
-// child runs on node 3.
-func durableRig(t *testing.T) *rig {
+// restorableRig has a job on node 3, whose restorable actor with one restart is owned by node 4 and runs there. The
+// actor's child runs on node 3.
+func restorableRig(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t)
 	for node := 1; node <= 4; node++ {
 		r.ok(register(node, 1))
 	}
 	r.ok(startJob(10, 3, 1))
-	c := detachedActor(claimed, 10, 4, "durable")
+	c := detachedActor(claimed, 10, 4, "restorable")
 	c.GetCreateActor().MaxRestarts = 1
 	r.ok(c)
 	r.ok(putSpec(claimed))
@@ -62,7 +62,7 @@ func (r *rig) wantOffer(node int) {
 
 func TestAWaitingActorIsOfferedToOneNodeAfterTheOther(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	r.ok(nodeDead(4, 1))
 	r.wantOffer(3)
 	if n := r.s.outbox.len(); n != 1 {
@@ -94,7 +94,7 @@ func TestAWaitingActorIsOfferedToOneNodeAfterTheOther(t *testing.T) {
 
 func TestANodeThatIsLostBeforeItsClaimUsesNoRestart(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	r.ok(nodeDead(4, 1))
 	r.ok(inheritWaiting(4, 3))
 	r.ok(nodeDead(3, 1))
@@ -110,11 +110,11 @@ func TestAWaitingActorKeepsItsJobOpen(t *testing.T) {
 	for name, end := range map[string]*mobulav1.Command{
 		"it is killed":        endActor(claimed, true),
 		"its spec is deleted": dropSpec(claimed),
-		"its name is taken":   create(createActor(22, 11, 1, 1, "durable")),
+		"its name is taken":   create(createActor(22, 11, 1, 1, "restorable")),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := durableRig(t)
+			r := restorableRig(t)
 			r.ok(setLimits(func(l *mobulav1.StateLimits) { l.DeadActors = 1 }))
 			r.ok(finishJob(10))
 			r.ok(nodeDead(4, 1))
@@ -127,7 +127,7 @@ func TestAWaitingActorKeepsItsJobOpen(t *testing.T) {
 				t.Fatalf("the job is %v, and the actor is %v", r.job(10), r.actor(claimed))
 			}
 			for node := 1; node <= 3; node++ {
-				r.want(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, create(createActor(23, 11, 1, 1, "durable")))
+				r.want(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, create(createActor(23, 11, 1, 1, "restorable")))
 				r.ok(decline(node))
 			}
 			r.ok(proto.CloneOf(end))
@@ -140,7 +140,7 @@ func TestAWaitingActorKeepsItsJobOpen(t *testing.T) {
 
 func TestTheSpecOfADeadActorIsDeleted(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	r.ok(actorDead(claimed, 1, exited))
 	before := r.s.keys.len()
 	if r.ok(putSpec(claimed)); before > 0 || r.s.keys.len() > 0 {
@@ -150,7 +150,7 @@ func TestTheSpecOfADeadActorIsDeleted(t *testing.T) {
 
 func TestAnActorThatWasLostBeforeVersion5WaitsOnceANodeRegisters(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	r.ok(finishJob(10))
 	death := nodeDead(4, 1)
 	death.Sequence = 1

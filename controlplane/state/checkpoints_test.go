@@ -44,7 +44,7 @@ func (r *rig) wantState(actor int, state string) {
 
 func TestOnlyTheLatestIncarnationCommitsAndOnlyInOrder(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	if got := r.ok(commit(claimed, version(1, 2), "second")); !got.GetHasCheckpoint() {
 		t.Errorf("the result is %v", got)
 	}
@@ -60,7 +60,7 @@ func TestOnlyTheLatestIncarnationCommitsAndOnlyInOrder(t *testing.T) {
 
 func TestADurableCommitMustFollowTheRecordAndReplacesItsCallers(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	r.ok(commitDurably(claimed, nil, version(1, 1), 7, 8, 9))
 	r.want(mobulav1.ResultCode_RESULT_CODE_CONFLICT, commitDurably(claimed, nil, version(1, 2)))
 	next := commitDurably(claimed, version(1, 1), version(1, 3), 7)
@@ -82,7 +82,7 @@ func TestACheckpointStaysForAsLongAsItsActorMayRestart(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := durableRig(t)
+			r := restorableRig(t)
 			r.ok(commit(claimed, version(1, 1), "saved"))
 			r.ok(nodeDead(4, 1))
 			r.ok(finishJob(10))
@@ -96,7 +96,7 @@ func TestACheckpointStaysForAsLongAsItsActorMayRestart(t *testing.T) {
 
 func TestTheCheckpointOfALostActorEndsWithItsJob(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	lost := createActor(30, 10, 2, 1, "")
 	lost.MaxRestarts = 1
 	r.ok(create(lost))
@@ -109,20 +109,20 @@ func TestTheCheckpointOfALostActorEndsWithItsJob(t *testing.T) {
 
 func TestAWaitingActorWithDurableCallsKeepsItsName(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	r.ok(commitDurably(claimed, nil, version(1, 1)))
 	r.ok(nodeDead(4, 1))
 	for _, node := range []int{3, 1, 2} {
 		r.ok(decline(node))
 	}
-	r.want(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, detachedActor(31, 10, 1, "durable"))
+	r.want(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, detachedActor(31, 10, 1, "restorable"))
 	r.ok(endActor(claimed, true))
-	r.ok(detachedActor(31, 10, 1, "durable"))
+	r.ok(detachedActor(31, 10, 1, "restorable"))
 }
 
 func TestAFullTableKeepsTheEarlierCheckpoint(t *testing.T) {
 	t.Parallel()
-	r := durableRig(t)
+	r := restorableRig(t)
 	r.ok(commit(claimed, version(1, 1), "small"))
 	r.s.checkpointBytes += MaxCheckpointBytes // It stands for the checkpoints of other actors.
 	r.want(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, commit(claimed, version(1, 2), "much larger"))
@@ -132,7 +132,7 @@ func TestAFullTableKeepsTheEarlierCheckpoint(t *testing.T) {
 
 func TestCheckpointsMoveWithTheirActorsAndAreMerged(t *testing.T) {
 	t.Parallel()
-	r, child := durableRig(t), &rig{t: t, s: Empty(1)}
+	r, child := restorableRig(t), &rig{t: t, s: Empty(1)}
 	var actors []int
 	for n := 100; n < 140; n++ {
 		name := ""

@@ -36,7 +36,7 @@ func (s *State) putKey(c *mobulav1.PutKey) *mobulav1.CommandResult {
 	}
 	next.Version = s.advance()
 	s.put(&mobulav1.Record{Kind: &mobulav1.Record_Key{Key: next}})
-	durableOf(s).onKeyChanged(c.GetNamespace(), c.GetKey())
+	restorableOf(s).onKeyChanged(c.GetNamespace(), c.GetKey())
 	r := ok()
 	r.Version = next.GetVersion()
 	return r
@@ -58,6 +58,6 @@ func (s *State) deleteKey(c *mobulav1.DeleteKey) *mobulav1.CommandResult {
 	s.keys.delete(key)
 	s.keyBytes -= keySize(old)
 	s.deleted(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: c.GetNamespace(), Name: c.GetKey()})
-	durableOf(s).onKeyChanged(c.GetNamespace(), c.GetKey())
+	restorableOf(s).onKeyChanged(c.GetNamespace(), c.GetKey())
 	return ok()
 }

@@ -67,7 +67,7 @@ const (
 //   - Version 4 adds the records of placement groups, and converts the keys that have held detached groups and the
 //     names of groups. It adds ClaimActor. An actor is inherited only once it is recorded as lost, and the loss of a
 //     node that has not started an actor uses no restart.
-//   - Version 5 lets a lost durable actor wait in its job, offers it to the nodes, and deletes the spec of any other
+//   - Version 5 lets a lost restorable actor wait in its job, offers it to the nodes, and deletes the spec of any other
 //     dead actor. It adds LineageRecord.owner, and evicts the lineage of dead nodes from a full table.
 //   - Version 6 adds ActorRecord.unclaimed, so the loss of an owner that was still looking for a host uses no restart.
 //     A waiting actor keeps its name while it is offered to a node.

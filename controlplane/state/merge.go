@@ -38,7 +38,7 @@ func Merge(views Views, nowUnixNs int64) *State {
 			s.takeBack(v)
 		}
 	}
-	durableOf(s).reviewActors()
+	restorableOf(s).reviewActors()
 	s.openOrCloseJobs()
 	s.prune()
 	s.changes = nil

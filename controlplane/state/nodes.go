@@ -48,7 +48,7 @@ func (s *State) registerNode(c *mobulav1.RegisterNode) *mobulav1.CommandResult {
 	}
 	s.putNode(next)
 	s.adoptGroups(ref)
-	durableOf(s).onNodeRegistered()
+	restorableOf(s).onNodeRegistered()
 	r := ok()
 	r.Epoch = ref.GetEpoch()
 	return r
@@ -131,7 +131,7 @@ func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why
 		case owned && mayRestart(actor, restartCause.GetKind()):
 			s.restartActor(actor, restartCause, owner.GetRef())
 		default:
-			durableOf(s).loseActor(actor, cause)
+			restorableOf(s).loseActor(actor, cause)
 		}
 	}
 	if s.slots.Has(clusterSlot) { // Other shards are told of each job that ends.
@@ -141,7 +141,7 @@ func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why
 		}
 	}
 	s.leaveGroups(ref)
-	durableOf(s).onNodeLost()
+	restorableOf(s).onNodeLost()
 	s.dropEffects(string(ref.GetNodeId()))
 }
 

@@ -195,7 +195,7 @@ func (s *State) applyCommand(c *mobulav1.Command) *mobulav1.CommandResult {
 		result = refuse(mobulav1.ResultCode_RESULT_CODE_INVALID_ARGUMENT, "%v", err)
 	} else if result = s.refuseDeadSender(c); result == nil {
 		result = s.dispatch(c)
-		durableOf(s).reviewActors()
+		restorableOf(s).reviewActors()
 		s.openOrCloseJobs()
 		if s.slots != (Slots{}) { // A shard that is adopting has not got its limits yet.
 			s.prune()

@@ -7,9 +7,9 @@ import "strings"
 const Prefix = "mobula.dev/"
 
 const (
-	// DurableActors has the spec of each durable actor, a mobulav1.DetachedActor, under the actor's id.
-	DurableActors = "mobula.dev/detached"
-	// Snapshots has the archives of the directories that durable actors need, and their large code and
+	// RestorableActors has the spec of each restorable actor, a mobulav1.DetachedActor, under the actor's id.
+	RestorableActors = "mobula.dev/detached"
+	// Snapshots has the archives of the directories that restorable actors need, and their large code and
 	// arguments.
 	Snapshots = "mobula.dev/detached-snapshots"
 	// Uploads has a key NAME/ACTOR while a node stores the parts of NAME in Snapshots, and no spec names them yet. The
@@ -39,7 +39,7 @@ const (
 	Autoscaler = "mobula.dev/autoscaler"
 )
 
-// NextSpec is the suffix, after an actor's id, of the key in DurableActors that has the actor's replacement spec.
+// NextSpec is the suffix, after an actor's id, of the key in RestorableActors that has the actor's replacement spec.
 const NextSpec = ".next"
 
 // Supervisors begins the namespace of the job that supervises a submission. The submission's id follows it.
@@ -55,7 +55,7 @@ func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Pre
 // IsInternal reports whether a namespace belongs to the nodes, so that no client may use it.
 func IsInternal(namespace string) bool {
 	switch namespace {
-	case DurableActors, Snapshots, Uploads, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions,
+	case RestorableActors, Snapshots, Uploads, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions,
 		SubmissionPackages, SubmissionOrigin, APITokens, AutoscalerStatus:
 		return true
 	default:

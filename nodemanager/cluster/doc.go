@@ -1,5 +1,5 @@
 // Package cluster adds a cluster to a node: its links to peers, and all that outlives the node. A persistent node
-// without peers uses it too, because it has durable actors and recorded placement groups.
+// without peers uses it too, because it has restorable actors and recorded placement groups.
 //
 // It assembles the packages below it, of which each imports only the earlier ones:
 //

@@ -14,7 +14,7 @@ type actorPort struct{ *Components }
 
 func (c actorPort) Added(a *kernel.Actor) {
 	if a.Movable() {
-		c.Recovery.Durable.CheckSize(a)
+		c.Recovery.Restorable.CheckSize(a)
 	}
 	if a.OnTrial() {
 		c.Recovery.Replace.OnTrial(a)
@@ -24,7 +24,7 @@ func (c actorPort) Added(a *kernel.Actor) {
 	}
 }
 
-func (c actorPort) Scheduled(a *kernel.Actor) { c.Recovery.Durable.OnCreation(a) }
+func (c actorPort) Scheduled(a *kernel.Actor) { c.Recovery.Restorable.OnCreation(a) }
 
 func (c actorPort) Aliased(a, target *kernel.Actor) *kernel.Actor {
 	c.Remote.Aliases.AnnounceToHolders(a.Handle)

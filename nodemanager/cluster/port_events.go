@@ -97,7 +97,7 @@ func (c eventPort) ExecutorEffect(l *kernel.Link, e lifecycle.Effect) (handled b
 	case lifecycle.Progress:
 		c.Forwarding.Spillback.ForwardProgress(l, kernel.TaskBehind(e.Task), e.Count)
 	case lifecycle.ActorStarted: // The peer records where the actor runs.
-		c.Recovery.Durable.Persist(kernel.ActorOf(e.Actor))
+		c.Recovery.Restorable.Persist(kernel.ActorOf(e.Actor))
 	case lifecycle.RestartRemotely:
 		c.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR,
 			&mobulav1.KillActor{ActorId: kernel.ActorOf(e.Actor).ID[:]})
@@ -118,7 +118,7 @@ func (c eventPort) LifecycleEffect(e lifecycle.Effect) {
 	case lifecycle.AnnounceRetry:
 		c.Forwarding.Retries.Announce(kernel.TaskBehind(e.Task))
 	case lifecycle.ActorStarted:
-		c.Recovery.Durable.Persist(kernel.ActorOf(e.Actor))
+		c.Recovery.Restorable.Persist(kernel.ActorOf(e.Actor))
 	case lifecycle.ActorCrashed:
 		c.Forwarding.RemoteActors.ReportRestart(kernel.ActorOf(e.Actor))
 	case lifecycle.ActorDied:
@@ -159,18 +159,18 @@ func (c eventPort) Start() {
 		c.Loop.GoBackground(c.CheckpointFiles.Sweeper.Run)
 	}
 	if c.Config.Persistent {
-		c.Recovery.DurableFiles.CollectLater()
+		c.Recovery.RestorableFiles.CollectLater()
 	}
 }
 
 func (c eventPort) PrepareDrain() {
 	if kernel.KeepsDetached(c.Shared) {
-		c.Recovery.Durable.PrepareDrain(c.Ctx)
+		c.Recovery.Restorable.PrepareDrain(c.Ctx)
 		c.CheckpointFiles.Sweeper.PrepareDrain(c.Ctx)
 	}
 }
 
-func (c eventPort) Flush() { c.Recovery.Durable.Flush() }
+func (c eventPort) Flush() { c.Recovery.Restorable.Flush() }
 
 func (c eventPort) Close() error {
 	c.channels.Close()

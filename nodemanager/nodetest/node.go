@@ -59,23 +59,23 @@ type Node struct {
 
 	// The fields below are nil on an embedded node.
 
-	All            *cluster.Components // also has the components that have no field here
-	Follower       *peers.JobFollower
-	Peers          *peers.Links
-	Shipper        *peers.Shipper
-	Settler        *peers.DeathSettler
-	Barrier        *peers.Barrier
-	Locations      *remoteobjects.Locations
-	Lenders        *remoteobjects.Lenders
-	Remote         *remoteobjects.Table
-	Keeper         *remoteobjects.HoldKeeper
-	LineageRecords *remoteobjects.Lineage
-	Locator        *forward.ActorLocator
-	Router         *forward.CallRouter
-	Spillback      *forward.Spillback
-	OwnerTransfers *recovery.OwnerTransfers
-	Renewer        *recovery.HoldRenewer
-	DurableFiles   *recovery.DurableFiles
+	All             *cluster.Components // also has the components that have no field here
+	Follower        *peers.JobFollower
+	Peers           *peers.Links
+	Shipper         *peers.Shipper
+	Settler         *peers.DeathSettler
+	Barrier         *peers.Barrier
+	Locations       *remoteobjects.Locations
+	Lenders         *remoteobjects.Lenders
+	Remote          *remoteobjects.Table
+	Keeper          *remoteobjects.HoldKeeper
+	LineageRecords  *remoteobjects.Lineage
+	Locator         *forward.ActorLocator
+	Router          *forward.CallRouter
+	Spillback       *forward.Spillback
+	OwnerTransfers  *recovery.OwnerTransfers
+	Renewer         *recovery.HoldRenewer
+	RestorableFiles *recovery.RestorableFiles
 
 	clustered *cluster.Node
 }
@@ -125,7 +125,7 @@ func (n *Node) nameClusterComponents(c *cluster.Components) {
 	n.Follower, n.Peers, n.Shipper, n.Settler, n.Barrier = p.Follower, p.Links, p.Shipper, p.Settler, p.Barrier
 	n.Locations, n.Lenders, n.Remote, n.Keeper, n.LineageRecords = o.Locations, o.Lenders, o.Table, o.Keeper, o.Lineage
 	n.Locator, n.Router, n.Spillback = f.Locator, f.Router, f.Spillback
-	n.OwnerTransfers, n.Renewer, n.DurableFiles = r.OwnerTransfers, r.Renewer, r.DurableFiles
+	n.OwnerTransfers, n.Renewer, n.RestorableFiles = r.OwnerTransfers, r.Renewer, r.RestorableFiles
 }
 
 // ServeDriver serves a connection as Accept does, and returns when its session has closed.

@@ -33,7 +33,7 @@ func openService(t *testing.T, address string, options ...mobula.InitOption) (co
 	return ctx, stop
 }
 
-func durable(name string, more ...mobula.Option) []mobula.Option {
+func restorable(name string, more ...mobula.Option) []mobula.Option {
 	return append(more, mobula.Name(name), mobula.Detached(), mobula.MaxRestarts(-1), mobula.GetIfExists())
 }
 
@@ -42,8 +42,8 @@ func awaitState(ctx context.Context, t *testing.T, want mobula.ConnectionState) 
 	wait.Until(t, "the connection is "+string(want), func() bool { return mobula.ConnectionStateOf(ctx) == want })
 }
 
-// awaitDurable waits until a node has stored its first durable actor, which it does in the background.
-func awaitDurable(ctx context.Context, n *node) {
+// awaitRestorable waits until a node has stored its first restorable actor, which it does in the background.
+func awaitRestorable(ctx context.Context, n *node) {
 	n.t.Helper()
 	wait.Until(n.t, "the node has kept the program", func() bool {
 		// The pattern is valid.
@@ -60,10 +60,10 @@ func TestADriverReconnectsAndKeepsItsDetachedActors(t *testing.T) {
 	ctx, stop := openService(t, n.start().Dir)
 	once, _ := openService(t, n.Dir, mobula.WithReconnect(false))
 	states := mobula.WatchConnection(ctx)
-	created, alias := work.NewShelfRemote(ctx, durable("shelf")...), work.NewShelfRemote(ctx, durable("shelf")...)
+	created, alias := work.NewShelfRemote(ctx, restorable("shelf")...), work.NewShelfRemote(ctx, restorable("shelf")...)
 	replaced := work.NewShelfRemote(ctx, mobula.Name("replaced"), mobula.Detached())
 	check(t, errors.Join(alias.WaitReady(ctx), created.WaitReady(ctx), replaced.WaitReady(ctx)))
-	awaitDurable(ctx, n)
+	awaitRestorable(ctx, n)
 	waiting := work.AddRemote(ctx, 1, 2, mobula.Resource("missing", 1))
 
 	n.Kill()
@@ -78,7 +78,7 @@ func TestADriverReconnectsAndKeepsItsDetachedActors(t *testing.T) {
 	harness.Fails(t, work.AddRefs(ctx, waiting, waiting), mobula.NodeLost)
 	_, err := mobula.Put(ctx, []mobula.Ref[int]{waiting})
 	harness.HasKind(t, err, mobula.NodeLost)
-	check(t, work.NewShelfRemote(ctx, durable("replaced")...).WaitReady(ctx))
+	check(t, work.NewShelfRemote(ctx, restorable("replaced")...).WaitReady(ctx))
 	harness.Fails(t, replaced.SizesRemote(ctx), mobula.ActorDied)
 	check(t, mobula.Kill(alias))
 	harness.Fails(t, created.SizesRemote(ctx), mobula.ActorDied)
@@ -145,7 +145,7 @@ func TestAServiceLeavesADrainingNodeWithoutAFailedCall(t *testing.T) {
 // drainUnderLoad drains the node of a service whose actor always has calls, and whose refs always span the move.
 func drainUnderLoad(ctx context.Context, head, drained *node) {
 	t := head.t
-	options := durable("ledger", mobula.OnNode(head.ID()), mobula.Namespace("tests"))
+	options := restorable("ledger", mobula.OnNode(head.ID()), mobula.Namespace("tests"))
 	// The head owns the actor, so it keeps its state.
 	check(t, work.NewLedgerRemote(head.open(), options...).WaitReady(ctx))
 	ledger := work.NewLedgerRemote(ctx, options...)
@@ -197,8 +197,8 @@ func TestARemoteServiceKeepsNothingOfItsLostSessions(t *testing.T) {
 		m.Start()
 	}
 	ctx, _ := openService(t, "mobula://"+members[0].Host+",mobula://"+members[1].Host)
-	shelf := work.NewShelfRemote(ctx, durable("shelf")...)
-	awaitDurable(ctx, members[0])
+	shelf := work.NewShelfRemote(ctx, restorable("shelf")...)
+	awaitRestorable(ctx, members[0])
 	usage := func() (goroutines int, heap uint64) {
 		var stats runtime.MemStats
 		runtime.GC()

@@ -82,7 +82,7 @@ func (w *world) checkStoredSpec(x *work) {
 		return
 	}
 	for r := range w.records(mobulav1.Table_TABLE_KEYS) {
-		if r.GetKey().GetNamespace() == keyspace.DurableActors && r.GetKey().GetKey() == x.id.String() {
+		if r.GetKey().GetNamespace() == keyspace.RestorableActors && r.GetKey().GetKey() == x.id.String() {
 			return
 		}
 	}

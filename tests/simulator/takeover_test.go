@@ -11,11 +11,11 @@ import (
 
 func lookUp(id scenario.Var) op { return op{ID: id, Kind: scenario.Lookup, Name: "child"} }
 
-// heldByAnotherJob is a driver on node 1 with the durable actor v1 on node 3. A job on node 4 makes that actor create
-// v20, and gets its ref. Node 3 is lost, and the second job then runs a script. The first driver waits for the rest,
-// unless it exits.
+// heldByAnotherJob is a driver on node 1 with the restorable actor v1 on node 3. A job on node 4 makes that actor
+// create v20, and gets its ref. Node 3 is lost, and the second job then runs a script. The first driver waits for the
+// rest, unless it exits.
 func heldByAnotherJob(exits bool, created op, script ...op) raceCase {
-	first := ops{with(named(1, 3), durable), call(2, 1, 0), get(3, 2)}
+	first := ops{with(named(1, 3), restorable), call(2, 1, 0), get(3, 2)}
 	if !exits {
 		first = append(first, settle(4), pause(5, time.Second))
 	}
@@ -119,9 +119,9 @@ func TestTheLossOfAHostAndItsOwnerUsesOneRestart(t *testing.T) {
 	runRaces(t, cases)
 }
 
-func TestADurableActorRestartsInAGroupThatIsNotDetached(t *testing.T) {
+func TestARestorableActorRestartsInAGroupThatIsNotDetached(t *testing.T) {
 	t.Parallel()
-	actor := with(named(1, 0), func(o *op) { durable(o); o.Group = packed.ID })
+	actor := with(named(1, 0), func(o *op) { restorable(o); o.Group = packed.ID })
 	runRaces(t, map[string]raceCase{"its only node is lost": {
 		jobs: []scenario.Job{
 			{Node: 2, Script: ops{packed, actor, call(3, 1, 0), get(4, 3)}},

@@ -37,8 +37,8 @@ type SpecKeeper struct {
 type keptSpec struct {
 	link *kernel.Link  // leads to the creator
 	own  *kernel.Actor // this node is the creator
-	// durable says that the actor is detached and has restarts. It needs neither a handle nor its creator.
-	durable bool
+	// restorable says that the actor is detached and has restarts. It needs neither a handle nor its creator.
+	restorable bool
 }
 
 // specKey identifies the requests of one peer for one actor.
@@ -79,7 +79,7 @@ func (sk *SpecKeeper) askCreator(j *kernel.Job, aid id.Actor) keptSpec {
 		return keptSpec{}
 	}
 	if record.GetDetached() {
-		return keptSpec{durable: true}
+		return keptSpec{restorable: true}
 	}
 	l, err := sk.peers.LinkForCalls(ctx, j, creator, nil)
 	if err != nil {

@@ -341,7 +341,7 @@ func (gd *GroupDirectory) await(ctx context.Context, j *kernel.Job, group [16]by
 // isAlone reports whether a job has its driver on this node, and no link to another.
 func isAlone(j *kernel.Job) bool { return j.DriverLink == nil && len(j.Links) == 0 }
 
-// IsGone reports whether a durable actor's placement group has been removed, or has no record. group is nil if the
+// IsGone reports whether a restorable actor's placement group has been removed, or has no record. group is nil if the
 // actor has none.
 func (gd *GroupDirectory) IsGone(ctx context.Context, group []byte) (bool, error) {
 	if len(group) == 0 {

@@ -22,7 +22,7 @@ func (rs *Reconstructor) calleeOf(t *kernel.Task) *kernel.Actor {
 	switch kept := rs.specs.where(a); {
 	case kept.own != nil && !a.Handle.Live():
 		a = kept.own
-	case kept.durable && !a.Handle.Live() && !t.Template.Job.Ended():
+	case kept.restorable && !a.Handle.Live() && !t.Template.Job.Ended():
 		return rs.router.Callee(t.Template.Job, a.ID, nil, a.Template.Name)
 	}
 	if a == nil || !a.Handle.Live() || t.Template.Job.Ended() {

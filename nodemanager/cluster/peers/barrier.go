@@ -10,7 +10,7 @@ import (
 )
 
 // Barrier holds back the frames of a session until the control plane has committed the commands that were queued
-// before them. That is how a ref leaves this node only after its lineage record is durable.
+// before them. That is how a ref leaves this node only after its lineage record is committed.
 //
 // Invariants:
 //   - Frames keep their order. All later frames wait too, so the peer sees no more than a slow network.

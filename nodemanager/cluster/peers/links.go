@@ -213,7 +213,7 @@ func (ls *Links) DescribeJob(j *kernel.Job) *mobulav1.Hello {
 
 // dial connects to the peer of a link, and opens the link's session.
 func (ls *Links) dial(l *kernel.Link, hello *mobulav1.Hello) (*kernel.Session, error) {
-	// The stored Hello of a durable actor lacks Reconnects, so that a draining node does not restart the actor.
+	// The stored Hello of a restorable actor lacks Reconnects, so that a draining node does not restart the actor.
 	hello.Reconnects = l.Job.Reconnects
 	ctx, cancel := context.WithTimeout(ls.Ctx, DialTimeout)
 	defer cancel()

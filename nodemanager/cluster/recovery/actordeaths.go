@@ -15,13 +15,13 @@ import (
 // the records from which another node would restart the actor. It has no state.
 type ActorDeaths struct {
 	*kernel.Shared
-	actors   *execution.ActorTable
-	lineage  *remoteobjects.Lineage
-	kills    *forward.KillRecords
-	router   *forward.CallRouter
-	handover *ActorHandover
-	durable  *DurableActors
-	replace  *ReplaceSteps
+	actors     *execution.ActorTable
+	lineage    *remoteobjects.Lineage
+	kills      *forward.KillRecords
+	router     *forward.CallRouter
+	handover   *ActorHandover
+	restorable *RestorableActors
+	replace    *ReplaceSteps
 }
 
 // KillRemote sends a client's kill along the route of a remote actor, and records a final kill.
@@ -42,7 +42,7 @@ func (ad *ActorDeaths) KillUpstream(
 	if b, ok := handle.Producer.(*remoteobjects.Borrowed); ok && m.GetNoRestart() {
 		b.State.Apply(ownertransfer.Stop)
 		if b.Detached() { // The actor's node may be lost already, so no other node must restart the actor.
-			ad.durable.forget(aid)
+			ad.restorable.forget(aid)
 		}
 	}
 	return ad.router.KillUpstream(s, m, aid)
@@ -75,8 +75,8 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 	if a.DeathRecordedByPeer {
 		return true
 	}
-	if ad.actors.IsDurable(a) && (!ad.Loop.Closing() || a.Killed) {
-		ad.durable.forget(a.ID)
+	if ad.actors.IsRestorable(a) && (!ad.Loop.Closing() || a.Killed) {
+		ad.restorable.forget(a.ID)
 	}
 	switch {
 	case a.LivesRemotely() && a.Killed:

@@ -18,8 +18,8 @@ import (
 )
 
 // ActorRestorer restarts the waiting actors that the control plane offers to this node, or declines them. A waiting
-// actor is a durable actor that was lost together with its owner. It restarts from its stored spec, in its own job, and
-// this node becomes its owner.
+// actor is a restorable actor that was lost together with its owner. It restarts from its stored spec, in its own job,
+// and this node becomes its owner.
 //
 // Invariants:
 //   - An offer is answered, unless the control plane has withdrawn it or the node closes.
@@ -36,9 +36,9 @@ type ActorRestorer struct {
 	groups         *forward.GroupDirectory
 	ownerTransfers *OwnerTransfers
 	renewer        *HoldRenewer
-	files          *DurableFiles
+	files          *RestorableFiles
 	inputs         *largeInputs
-	durable        *DurableActors
+	restorable     *RestorableActors
 	driverRoutes   *peers.DriverRoutes
 	replace        *ReplaceSteps
 
@@ -91,9 +91,12 @@ func (ar *ActorRestorer) answer(ctx context.Context, aid id.Actor) error {
 	defer cancel()
 	found, err := ar.Config.ControlPlane.GetRecords(ctx, &mobulav1.GetRecordsRequest{Keys: []*mobulav1.RecordKey{
 		{Table: mobulav1.Table_TABLE_ACTORS, Id: aid[:]}, {
-			Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.DurableActors, Name: aid.String(),
+			Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.RestorableActors, Name: aid.String(),
 		},
-		{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.DurableActors, Name: aid.String() + keyspace.NextSpec},
+		{
+			Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.RestorableActors,
+			Name: aid.String() + keyspace.NextSpec,
+		},
 	}})
 	if err != nil {
 		return err
@@ -118,7 +121,7 @@ func (ar *ActorRestorer) answer(ctx context.Context, aid id.Actor) error {
 		case o.isTrial():
 			ar.decline(o.record, errors.New("the placement group of its new code is gone"))
 		default:
-			ar.durable.forget(aid)
+			ar.restorable.forget(aid)
 		}
 	})
 	return nil
@@ -260,11 +263,11 @@ func (ar *ActorRestorer) restart(o *offeredActor, j *kernel.Job, incarnation uin
 		}
 		o.renameArguments(renamed)
 	}
-	if !ar.ownerTransfers.restartDurable(j, o.ownerlessActor, aid, incarnation, cause, provide) {
+	if !ar.ownerTransfers.restartRestorable(j, o.ownerlessActor, aid, incarnation, cause, provide) {
 		if !o.isTrial() {
-			ar.durable.forget(aid)
+			ar.restorable.forget(aid)
 		}
 	} else if a := ar.actors.Get(aid); a != nil {
-		ar.durable.onRestored(a)
+		ar.restorable.onRestored(a)
 	}
 }

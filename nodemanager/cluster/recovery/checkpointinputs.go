@@ -31,7 +31,7 @@ type CheckpointInputs struct {
 	spillback      *forward.Spillback
 	ownerTransfers *OwnerTransfers
 	renewer        *HoldRenewer
-	durable        *DurableActors
+	restorable     *RestorableActors
 }
 
 // DescribeRefs names the owners of the objects in a state, and has their records written, as for any ref that another
@@ -74,7 +74,7 @@ func (ci *CheckpointInputs) ProvideRefs(s *kernel.Session, state *mobulav1.Check
 // AwaitSpec returns nil once another node could run the constructor of a detached actor.
 func (ci *CheckpointInputs) AwaitSpec(ctx context.Context, a *kernel.Actor) error {
 	return untilDone(ctx, func() error {
-		if !ci.durable.isRestorable(ctx, a) {
+		if !ci.restorable.canRestartElsewhere(ctx, a) {
 			return errors.New("they were not stored in time")
 		}
 		return nil

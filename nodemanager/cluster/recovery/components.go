@@ -16,21 +16,21 @@ import (
 
 // Components are the components of this package.
 type Components struct {
-	Hosts          *HostFinder
-	Handover       *ActorHandover
-	OwnerTransfers *OwnerTransfers
-	Renewer        *HoldRenewer
-	TakeOverServer *TakeOverServer
-	DurableFiles   *DurableFiles
-	Durable        *DurableActors
-	Restorer       *ActorRestorer
-	Watcher        *NodeWatcher
-	Deaths         *ActorDeaths
-	Previous       *PreviousSessions
-	Drains         *PeerDrains
-	Checkpoints    *CheckpointInputs
-	Requests       *ReplaceRequests
-	Replace        *ReplaceSteps
+	Hosts           *HostFinder
+	Handover        *ActorHandover
+	OwnerTransfers  *OwnerTransfers
+	Renewer         *HoldRenewer
+	TakeOverServer  *TakeOverServer
+	RestorableFiles *RestorableFiles
+	Restorable      *RestorableActors
+	Restorer        *ActorRestorer
+	Watcher         *NodeWatcher
+	Deaths          *ActorDeaths
+	Previous        *PreviousSessions
+	Drains          *PeerDrains
+	Checkpoints     *CheckpointInputs
+	Requests        *ReplaceRequests
+	Replace         *ReplaceSteps
 }
 
 // New creates the components. onNodeRecord gets each change of the table of nodes; the record is nil after a deletion.
@@ -75,27 +75,27 @@ func New(
 	c.TakeOverServer = &TakeOverServer{
 		Shared: k.Shared, jobs: k.Jobs, queries: k.Queries, ownerTransfers: c.OwnerTransfers, renewer: c.Renewer,
 	}
-	c.DurableFiles = &DurableFiles{
+	c.RestorableFiles = &RestorableFiles{
 		Shared: k.Shared, recorder: k.Recorder, artifacts: k.Artifacts, jobs: k.Jobs, workers: w.Table,
 		turn: make(chan struct{}, 1),
 	}
 	specs := &specEncoder{Shared: k.Shared, overflow: o.Overflow, actors: x.Actors, remote: r.Table, lineage: r.Lineage}
 	inputs := &largeInputs{
-		Shared: k.Shared, objects: o.Table, locations: r.Locations, files: c.DurableFiles,
+		Shared: k.Shared, objects: o.Table, locations: r.Locations, files: c.RestorableFiles,
 		restored: make(map[string]*ownership.Object),
 	}
-	c.Durable = &DurableActors{
+	c.Restorable = &RestorableActors{
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, actors: x.Actors, peers: p.Links, remote: r.Table,
-		spillback: f.Spillback, groups: f.GroupDirectory, specs: specs, files: c.DurableFiles, inputs: inputs,
+		spillback: f.Spillback, groups: f.GroupDirectory, specs: specs, files: c.RestorableFiles, inputs: inputs,
 	}
 	c.Restorer = &ActorRestorer{
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, actors: x.Actors, follower: p.Follower, peers: p.Links,
-		groups: f.GroupDirectory, ownerTransfers: c.OwnerTransfers, renewer: c.Renewer, files: c.DurableFiles,
-		inputs: inputs, durable: c.Durable, driverRoutes: p.DriverRoutes,
+		groups: f.GroupDirectory, ownerTransfers: c.OwnerTransfers, renewer: c.Renewer, files: c.RestorableFiles,
+		inputs: inputs, restorable: c.Restorable, driverRoutes: p.DriverRoutes,
 	}
 	c.Watcher = &NodeWatcher{
 		Shared: k.Shared, jobs: k.Jobs, peers: p.Links, groups: f.GroupDirectory, settler: p.Settler,
-		renewer: c.Renewer, handover: c.Handover, nodes: f.Nodes, onRecord: onNodeRecord, files: c.DurableFiles,
+		renewer: c.Renewer, handover: c.Handover, nodes: f.Nodes, onRecord: onNodeRecord, files: c.RestorableFiles,
 		specs: &specOwners{
 			Shared: k.Shared, recorder: k.Recorder, actors: x.Actors, peers: p.Links, remote: r.Table,
 			lineage: r.Lineage,
@@ -103,7 +103,7 @@ func New(
 	}
 	c.Deaths = &ActorDeaths{
 		Shared: k.Shared, actors: x.Actors, lineage: r.Lineage, kills: f.Kills, router: f.Router, handover: c.Handover,
-		durable: c.Durable,
+		restorable: c.Restorable,
 	}
 	c.Previous = &PreviousSessions{
 		Shared: k.Shared, objects: o.Table, peers: p.Links, remote: r.Table, ownerTransfers: c.OwnerTransfers,
@@ -112,16 +112,16 @@ func New(
 	c.Drains = &PeerDrains{Shared: k.Shared, drainer: x.Drainer, remote: r.Table, renewer: c.Renewer}
 	c.Checkpoints = &CheckpointInputs{
 		Shared: k.Shared, actors: x.Actors, peers: p.Links, remote: r.Table, lineage: r.Lineage, spillback: f.Spillback,
-		ownerTransfers: c.OwnerTransfers, renewer: c.Renewer, durable: c.Durable,
+		ownerTransfers: c.OwnerTransfers, renewer: c.Renewer, restorable: c.Restorable,
 	}
 	c.Requests = &ReplaceRequests{
 		Shared: k.Shared, recorder: k.Recorder, actors: x.Actors, peers: p.Links, specs: specs, inputs: inputs,
-		files: c.DurableFiles,
+		files: c.RestorableFiles,
 	}
 	c.Replace = &ReplaceSteps{
 		Shared: k.Shared, recorder: k.Recorder, objects: o.Table, overflow: o.Overflow, answers: o.Answers,
 		workers: w.Table, actors: x.Actors, follower: p.Follower, remote: r.Table, router: f.Router,
-		handover: c.Handover, ownerTransfers: c.OwnerTransfers, files: c.DurableFiles,
+		handover: c.Handover, ownerTransfers: c.OwnerTransfers, files: c.RestorableFiles,
 		yielding: make(map[id.Actor]bool),
 	}
 	c.Hosts.replace, c.Handover.replace = c.Replace, c.Replace

@@ -2,9 +2,10 @@
 //
 // [NodeWatcher] learns of deaths. [HoldRenewer] gets a new hold for each hold whose link has closed. If the owner of an
 // object is dead, [OwnerTransfers] makes a holder the new owner, from the object's lineage record. [ActorHandover] and
-// [HostFinder] do the same for an actor whose owner and host were different nodes. [DurableActors] stores detached
-// actors, and [ActorRestorer] restarts them on any node. [PeerDrains] and [PreviousSessions] prepare for a loss that a
-// drain has announced. [ActorDeaths] withdraws the records from which a dead actor would be restarted.
+// [HostFinder] do the same for an actor whose owner and host were different nodes. [RestorableActors] stores the specs
+// of detached actors with restarts, and [ActorRestorer] restarts those actors on any node. [PeerDrains] and
+// [PreviousSessions] prepare for a loss that a drain has announced. [ActorDeaths] withdraws the records from which a
+// dead actor would be restarted.
 //
 // # Invariants
 //

@@ -14,7 +14,7 @@ const (
 	StoredSnapshotMax = storedSnapshotMax
 	StoredPartsMax    = storedPartsMax
 	ArgumentPartsMax  = argumentPartsMax
-	DurableVersion    = durableVersion
+	SpecVersion       = specVersion
 )
 
 var (
@@ -24,16 +24,16 @@ var (
 
 func (o *ownerlessActor) Owners() map[id.Object]peerref.Ref { return o.owners }
 
-func (df *DurableFiles) Collect(ctx context.Context, before time.Time) error {
-	return df.collect(ctx, before)
+func (rf *RestorableFiles) Collect(ctx context.Context, before time.Time) error {
+	return rf.collect(ctx, before)
 }
 
-func (df *DurableFiles) StoreSnapshot(ctx context.Context, name string) error {
-	return df.storeSnapshot(ctx, name)
+func (rf *RestorableFiles) StoreSnapshot(ctx context.Context, name string) error {
+	return rf.storeSnapshot(ctx, name)
 }
 
-func (da *DurableActors) ReadInput(ctx context.Context, oid id.Object) ([]byte, error) {
-	return da.inputs.read(ctx, oid)
+func (ra *RestorableActors) ReadInput(ctx context.Context, oid id.Object) ([]byte, error) {
+	return ra.inputs.read(ctx, oid)
 }
 
 func (hr *HoldRenewer) OnDeath() { hr.onDeath() }

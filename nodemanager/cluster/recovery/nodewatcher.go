@@ -28,7 +28,7 @@ type NodeWatcher struct {
 	handover *ActorHandover
 	nodes    *forward.NodeKinds
 	specs    *specOwners
-	files    *DurableFiles
+	files    *RestorableFiles
 	onRecord func(id.Node, *mobulav1.NodeRecord)
 }
 

@@ -46,7 +46,7 @@ type OwnerTransfers struct {
 // ownerTransfer is the takeover from one lost owner.
 type ownerTransfer struct {
 	machine   ownertransfer.Transfer
-	link      *kernel.Link         // the closed link to the owner; nil for the restart of a durable actor
+	link      *kernel.Link         // the closed link to the owner; nil for the restart of a restorable actor
 	cause     *mobulav1.ErrorValue // how the owner was lost
 	objects   []*ownership.Object  // the objects that the peer of link owned
 	submitter *kernel.Session      // the internal session that submits and puts during the replay
@@ -113,10 +113,10 @@ func (ow *OwnerTransfers) replay(x *ownerTransfer, records ownertransfer.Loaded,
 	ow.endReplay(x)
 }
 
-// restartDurable restarts a durable actor that the control plane has already granted to this node, as part of job j. It
-// reports whether it has submitted the actor. It first calls provide, which must create the objects that the spec
+// restartRestorable restarts a restorable actor that the control plane has already granted to this node, as part of job
+// j. It reports whether it has submitted the actor. It first calls provide, which must create the objects that the spec
 // refers to, for the session of the replay.
-func (ow *OwnerTransfers) restartDurable(
+func (ow *OwnerTransfers) restartRestorable(
 	j *kernel.Job,
 	a *ownerlessActor,
 	aid id.Actor,

@@ -68,8 +68,8 @@ func (ow *OwnerTransfers) replayValue(s *kernel.Session, oid id.Object, encoded 
 	return err == nil
 }
 
-// restoreRef gives a session a hold on an object that the spec of a durable actor names without its value. It returns
-// the object if this node has no source for it, so that the caller must borrow it.
+// restoreRef gives a session a hold on an object that the spec of a restorable actor names without its value. It
+// returns the object if this node has no source for it, so that the caller must borrow it.
 func (ow *OwnerTransfers) restoreRef(s *kernel.Session, oid id.Object) *ownership.Object {
 	o := ow.Dir.Lookup(oid)
 	created := o == nil
@@ -87,8 +87,8 @@ func (ow *OwnerTransfers) restoreRef(s *kernel.Session, oid id.Object) *ownershi
 	return nil
 }
 
-// restoreValue provides an argument or the code of a durable actor. If another job on this node has the value, the two
-// jobs share it.
+// restoreValue provides an argument or the code of a restorable actor. If another job on this node has the value, the
+// two jobs share it.
 func (ow *OwnerTransfers) restoreValue(s *kernel.Session, oid id.Object, encoded []byte) {
 	old := ow.Dir.Lookup(oid)
 	if old != nil {
@@ -154,7 +154,7 @@ func (ow *OwnerTransfers) replayActor(
 		return false // This node already owns the actor.
 	}
 	if handle := ow.Dir.Lookup(aid.Object(0)); handle != nil {
-		// A handle that has a link belongs to another owner. Only a durable actor is taken from that owner.
+		// A handle that has a link belongs to another owner. Only a restorable actor is taken from that owner.
 		if state := remoteobjects.BorrowState(handle); state == nil || state.Stopped() ||
 			ow.remote.Get(handle.ID) != nil && x.link != nil {
 			return false

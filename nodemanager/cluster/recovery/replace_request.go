@@ -27,12 +27,12 @@ type ReplaceRequests struct {
 	peers    *peers.Links
 	specs    *specEncoder
 	inputs   *largeInputs
-	files    *DurableFiles
+	files    *RestorableFiles
 }
 
 // Begin implements kernel.ActorPort.Replace.
 func (rr *ReplaceRequests) Begin(a *kernel.Actor, target id.Actor, then func(*mobulav1.ErrorValue)) bool {
-	if !rr.actors.IsDurable(a) {
+	if !rr.actors.IsRestorable(a) {
 		return false
 	}
 	spec, large, err := rr.specs.describe(a)
@@ -97,7 +97,7 @@ func (rr *ReplaceRequests) request(
 	}
 	spec.Hello = kernel.MustEncode(hello)
 	spec.Submit = kernel.AppendToSpec(spec.GetSubmit(), &mobulav1.Submit{TaskId: m.GetActorId()})
-	if m.Spec = kernel.MustEncode(spec); len(m.GetSpec()) > durableRecordMax {
+	if m.Spec = kernel.MustEncode(spec); len(m.GetSpec()) > specBytesMax {
 		return errSpecTooLarge
 	}
 	rr.files.keepProgram(j, hello)

@@ -53,7 +53,7 @@ type ReplaceSteps struct {
 	router         *forward.CallRouter
 	handover       *ActorHandover
 	ownerTransfers *OwnerTransfers
-	files          *DurableFiles
+	files          *RestorableFiles
 
 	yielding map[id.Actor]bool // the actors that have stopped here, while the control plane does not know it
 }

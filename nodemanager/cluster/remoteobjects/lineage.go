@@ -249,7 +249,7 @@ func (lg *Lineage) recordOf(j *kernel.Job, o *ownership.Object, valueMax uint64,
 	t, _ := o.Producer.(*kernel.Task)
 	switch v := o.Value(); {
 	case t != nil && t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
-		// A detached actor gets no record, because recovery.DurableActors stores its spec.
+		// A detached actor gets no record, because recovery.RestorableActors stores its spec.
 		if a := t.Target(); a != nil && a.State() != lifecycle.Dead && a.Movable() && !a.Detached() {
 			r = lg.addTaskRecord(o.ID, t.Template, withLifetime(a.Spec.Raw, t), a.Spec.Refs, depth)
 			a.Lineage.RecordAttempted(r != nil)

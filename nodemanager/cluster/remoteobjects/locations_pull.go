@@ -44,7 +44,7 @@ type pullSource struct {
 	optional bool
 }
 
-// Open prepares the node to pull values from other nodes, and to load the code of durable actors.
+// Open prepares the node to pull values from other nodes, and to load the code of restorable actors.
 func (lc *Locations) Open() error { return lc.puller.Open(lc.Loop, lc.Store, lc.Log) }
 
 // Close frees the segments that hold pulled values. It is called without the lock, after all pulls have ended.

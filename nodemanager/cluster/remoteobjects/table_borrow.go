@@ -208,7 +208,7 @@ func (rt *Table) AdoptResult(t *kernel.Task, index uint32, o *ownership.Object) 
 	if x.Adopted == nil {
 		x.Adopted = make(map[uint32]*ownership.Object)
 	}
-	// A durable actor returns in another job than that of its callers.
+	// A restorable actor returns in another job than that of its callers.
 	kernel.MarkShared(nil, t.Template.Job, []*ownership.Object{o})
 	if v := o.Value(); v != nil {
 		rt.overflow.Reassign(v, kernel.JobOf(o), t.Template.Job)

@@ -64,7 +64,7 @@ func (cm *Committer) open(a *kernel.Actor, record *mobulav1.CheckpointRecord) *i
 	in := &incarnation{actor: a, number: a.Incarnation(), committed: record.GetState(), hasSpec: true}
 	if a.HasDurableCalls() {
 		in.machine = durability.NewDurable[*state, *outcome](in.number, record)
-		in.hasSpec = record != nil || !cm.actors.IsDurable(a)
+		in.hasSpec = record != nil || !cm.actors.IsRestorable(a)
 	} else {
 		in.machine = durability.New[*state, *outcome](in.number)
 	}

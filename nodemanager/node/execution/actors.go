@@ -214,7 +214,7 @@ func (at *ActorTable) callee(s *kernel.Session, aid id.Actor, class string) (*ke
 		return nil, UnknownActor(aid)
 	case at.Config.Network != nil || a == nil && handle != nil ||
 		a != nil && (a.Remote() || a.OnTrial() || a.WasReplaced()):
-		// A durable actor may await its restart.
+		// A restorable actor may await its restart.
 	case a == nil || !a.Handle.Live():
 		return nil, UnknownActor(aid)
 	default:

@@ -5,8 +5,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
-// IsDurable reports whether an actor must survive the loss of its owner's node and of its own node.
-func (at *ActorTable) IsDurable(a *kernel.Actor) bool {
+// IsRestorable reports whether an actor must survive the loss of its owner's node and of its own node.
+func (at *ActorTable) IsRestorable(a *kernel.Actor) bool {
 	return kernel.KeepsDetached(at.Shared) && a.Detached() && a.Movable()
 }
 

@@ -33,7 +33,7 @@ type Actor struct {
 	DeathRecordedByPeer bool // another node reports the actor's death to the control plane
 	Retained            bool // the node holds Handle, because the actor is detached
 	Killed              bool // a client has killed the actor
-	Persisted           bool // the actor is durable, and its spec was offered to the control plane
+	Persisted           bool // the actor is restorable, and its spec was offered to the control plane
 }
 
 // ActorSpec is the spec of an actor's constructor. It is retained for restarts.

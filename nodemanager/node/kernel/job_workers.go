@@ -12,7 +12,7 @@ import (
 type JobWorkers struct {
 	Args      []string                     // Hello.worker_args
 	Version   string                       // of the driver's language; empty in the stored spec of an earlier version
-	Away      bool                         // the job comes from another node, or from the spec of a durable actor
+	Away      bool                         // the job comes from another node, or from the spec of a restorable actor
 	Dir       string                       // DriverDir, or "" if the job is away and this node cannot use it
 	DriverDir string                       // the driver's working directory, which may not exist on this node
 	Env       map[string]string            // the variables of all of the job's workers

@@ -52,8 +52,8 @@ func TestAProgramCannotUseTheKeysOfNodesOrLibraries(t *testing.T) {
 		}
 		ordinary := w.Driver()
 		for _, namespace := range []string{
-			keyspace.DurableActors, keyspace.Snapshots, keyspace.DetachedGroups, keyspace.Fences, keyspace.GroupNames,
-			keyspace.JoinTokens, library,
+			keyspace.RestorableActors, keyspace.Snapshots, keyspace.DetachedGroups, keyspace.Fences,
+			keyspace.GroupNames, keyspace.JoinTokens, library,
 		} {
 			d := w.Driver(func(h *mobulav1.Hello) { h.Namespace = namespace })
 			for op := mobulav1.KeyValue_OP_GET; op <= mobulav1.KeyValue_OP_LIST; op++ {

@@ -14,9 +14,9 @@ import (
 	"github.com/mobula-dev/mobula/internal/actorfiles"
 )
 
-// A durable actor needs its program and its snapshots after the node has restarted, when the cache is empty. The node
-// keeps the program as a file in the subdirectory "programs" of its directory, and stores archives of the snapshots in
-// the control plane.
+// A restorable actor needs its program and its snapshots after the node has restarted, when the cache is empty. The
+// node keeps the program as a file in the subdirectory "programs" of its directory, and stores archives of the
+// snapshots in the control plane.
 
 // SnapshotsOf returns the names of the snapshots that a runtime environment needs, in order and without duplicates.
 func SnapshotsOf(environment string) []string {

@@ -79,7 +79,7 @@ func TestAProgramThatWasCopiedInPartIsNotKept(t *testing.T) {
 	}
 }
 
-func TestADurableActorDoesNotNeedTheCopiesOfDownloadedArchives(t *testing.T) {
+func TestARestorableActorDoesNotNeedTheCopiesOfDownloadedArchives(t *testing.T) {
 	t.Parallel()
 	copied, sent := strings.Repeat("a", 32), strings.Repeat("b", 32)
 	environment := `{"_fetched": {"key": "file:///node/runtime/` + copied + `/main.zip"}, ` +

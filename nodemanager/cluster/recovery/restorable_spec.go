@@ -18,7 +18,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/system/runtimeenv"
 )
 
-// ownerlessActor is the decoded spec of a durable actor (a mobulav1.DetachedActor).
+// ownerlessActor is the decoded spec of a restorable actor (a mobulav1.DetachedActor).
 type ownerlessActor struct {
 	hello      mobulav1.Hello
 	template   mobulav1.Template
@@ -48,7 +48,7 @@ func (o *ownerlessActor) group() []byte {
 	return o.template.GetOptions().GetSchedulingStrategy().GetPlacementGroup().GetPlacementGroupId()
 }
 
-// decodeOwnerless decodes the spec of a durable actor.
+// decodeOwnerless decodes the spec of a restorable actor.
 func decodeOwnerless(encoded []byte) (*ownerlessActor, error) {
 	o := new(ownerlessActor)
 	if err := o.decode(encoded); err != nil {
@@ -60,9 +60,9 @@ func decodeOwnerless(encoded []byte) (*ownerlessActor, error) {
 func (o *ownerlessActor) decode(encoded []byte) error {
 	m := new(mobulav1.DetachedActor)
 	err := m.UnmarshalVT(encoded)
-	if m.GetVersion() > durableVersion {
+	if m.GetVersion() > specVersion {
 		return fmt.Errorf("its spec has format %d, and this node reads formats up to %d",
-			m.GetVersion(), durableVersion)
+			m.GetVersion(), specVersion)
 	}
 	o.code, o.incomplete = m.GetCode(), m.GetCode() != nil && len(m.GetTemplate()) == 0
 	o.arguments = m.GetArguments()
@@ -134,8 +134,8 @@ func grantedRestart(r *mobulav1.CommandResult) *mobulav1.Submit {
 	return m
 }
 
-// checkInterpreter returns an error if this node has no interpreter for a durable actor. The caller must not hold the
-// lock.
+// checkInterpreter returns an error if this node has no interpreter for a restorable actor. The caller must not hold
+// the lock.
 func (o *ownerlessActor) checkInterpreter(ctx context.Context, start interpreter.Starter) error {
 	args, vars := o.hello.GetWorkerArgs(), o.hello.GetWorkerEnv()
 	if len(args) == 0 {

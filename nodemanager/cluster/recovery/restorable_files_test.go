@@ -30,7 +30,7 @@ func TestStoredDirectoriesLeaveRoomForOtherKeys(t *testing.T) {
 			if err := os.MkdirAll(filepath.Join(dir, "runtime", name), 0o700); err != nil {
 				t.Fatal(err)
 			}
-			return w.N.DurableFiles.StoreSnapshot(t.Context(), name)
+			return w.N.RestorableFiles.StoreSnapshot(t.Context(), name)
 		}
 		if err := store("last"); err != nil {
 			t.Errorf("the last directory that fits is refused: %v", err)

@@ -11,7 +11,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/nodetest"
 )
 
-func durableActor(m *mobulav1.Template) {
+func restorableActor(m *mobulav1.Template) {
 	nodetest.DetachedActor(m)
 	alwaysRestarts(m)
 	m.Options.Name = ""
@@ -26,14 +26,14 @@ func warnedOf(p *nodetest.Peer, reason string) {
 	}
 }
 
-func TestTheCreatorOfADurableActorWithATooLargeArgumentIsWarnedAtOnce(t *testing.T) {
+func TestTheCreatorOfARestorableActorWithATooLargeArgumentIsWarnedAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		d, _ := nodetest.Open(t, persistent).PythonDriver()
 		large := nodetest.Refs(d.Put(d.Write(make([]byte, recovery.StoredSnapshotMax+1))))
 		d.Submit(d.Template(nodetest.AnActor, nodetest.InPython, alwaysRestarts), large)
 		d.Silence() // This actor is not meant to outlive its node.
-		class := d.Template(nodetest.AnActor, durableActor)
+		class := d.Template(nodetest.AnActor, restorableActor)
 		d.Submit(class, large)
 		warnedOf(d, "more than 32 MiB")
 		d.Submit(class, large)
@@ -46,7 +46,7 @@ func TestADetachedActorKeepsItsSpecWhenItSavesACheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := nodetest.Open(t, persistent)
 		d, wk := w.PythonDriver()
-		actor := d.Submit(d.Template(nodetest.AnActor, durableActor))
+		actor := d.Submit(d.Template(nodetest.AnActor, restorableActor))
 		wk.Resumes(actor)
 		d.Result(actor, 0)
 		wk.Saves(actor, "one")
@@ -64,13 +64,13 @@ func TestADetachedActorKeepsItsSpecWhenItSavesACheckpoint(t *testing.T) {
 	})
 }
 
-func TestTheCreatorOfADurableActorIsWarnedIfItsSpecHasNoRoom(t *testing.T) {
+func TestTheCreatorOfARestorableActorIsWarnedIfItsSpecHasNoRoom(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := nodetest.Open(t, persistent)
 		w.Control.Locked(func() { w.Control.Full = true })
 		d, wk := w.PythonDriver()
-		actor := d.Submit(d.Template(nodetest.AnActor, durableActor))
+		actor := d.Submit(d.Template(nodetest.AnActor, restorableActor))
 		constructor := wk.Executes(actor)
 		warnedOf(d, "table is full") // The spec is written before the constructor returns.
 		wk.Done(constructor, "made")
@@ -78,12 +78,12 @@ func TestTheCreatorOfADurableActorIsWarnedIfItsSpecHasNoRoom(t *testing.T) {
 	})
 }
 
-func TestTheSpecOfADurableActorIsDeletedWhenItsConstructorFails(t *testing.T) {
+func TestTheSpecOfARestorableActorIsDeletedWhenItsConstructorFails(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := nodetest.Open(t, persistent)
 		d, wk := w.PythonDriver()
-		actor := d.Submit(d.Template(nodetest.AnActor, durableActor))
+		actor := d.Submit(d.Template(nodetest.AnActor, restorableActor))
 		wk.Failed(wk.Executes(actor))
 		d.Outcome(actor)
 		synctest.Wait()

@@ -18,8 +18,9 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
-// specOwners keeps the owners up to date that the stored specs of durable actors name for their refs. The control plane
-// deletes the claims and the records of a dead node after a while, so a restart could then not find the new owners.
+// specOwners keeps the owners up to date that the stored specs of restorable actors name for their refs. The control
+// plane deletes the claims and the records of a dead node after a while, so a restart could then not find the new
+// owners.
 //
 // Its state is the number of deaths since the last update. Only onDeath is called under the lock.
 type specOwners struct {
@@ -55,11 +56,11 @@ func (so *specOwners) run() {
 	}
 }
 
-// ownedActors returns the live durable actors that this node owns, and whose constructors got refs.
+// ownedActors returns the live restorable actors that this node owns, and whose constructors got refs.
 func (so *specOwners) ownedActors() (owned []id.Actor) {
 	so.Loop.Locked(func() {
 		for _, aid := range so.actors.SortedIDs() {
-			if a := so.actors.Get(aid); a.ID == aid && !a.Remote() && so.actors.IsDurable(a) &&
+			if a := so.actors.Get(aid); a.ID == aid && !a.Remote() && so.actors.IsRestorable(a) &&
 				a.State() != lifecycle.Dead && !a.Creation.ForwardedHere() && len(a.Spec.Refs) > 0 {
 				owned = append(owned, aid)
 			}
@@ -73,11 +74,11 @@ func (so *specOwners) ownedActors() (owned []id.Actor) {
 func (so *specOwners) update(aid id.Actor) error {
 	ctx, cancel := context.WithTimeout(so.Ctx, so.Limits.Answer)
 	defer cancel()
-	key, err := kernel.ReadKey(ctx, so.Shared, keyspace.DurableActors, aid.String())
+	key, err := kernel.ReadKey(ctx, so.Shared, keyspace.RestorableActors, aid.String())
 	if m := new(mobulav1.DetachedActor); key != nil && m.UnmarshalVT(key.GetValue()) == nil {
 		so.Loop.Locked(func() {
 			if so.replaceDeadOwners(m) {
-				so.recorder.Record(kernel.PutKeyCommand(keyspace.DurableActors, aid.String(), kernel.MustEncode(m),
+				so.recorder.Record(kernel.PutKeyCommand(keyspace.RestorableActors, aid.String(), kernel.MustEncode(m),
 					key.GetVersion()), nil)
 			}
 		})

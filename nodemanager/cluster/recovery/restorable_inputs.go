@@ -38,12 +38,12 @@ const (
 // These words begin the names under which inputs are stored.
 const codePrefix, argumentPrefix = "code-", "argument-"
 
-// largeInputs stores the code and the arguments of durable actors that are too large for their specs, and loads them
+// largeInputs stores the code and the arguments of restorable actors that are too large for their specs, and loads them
 // for a restart. Such an input is a value in the object store. The control plane has its bytes once for each digest, in
-// the parts and within the budget of DurableFiles.
+// the parts and within the budget of RestorableFiles.
 //
 // Invariants:
-//   - A reservation names an input from before its first part is written until the spec is written. So DurableFiles
+//   - A reservation names an input from before its first part is written until the spec is written. So RestorableFiles
 //     never deletes an input that is being stored, and a spec never names one that is incomplete.
 //   - Only the node that has won the claim of an actor loads its inputs. Their objects are pending meanwhile, and
 //     always resolve.
@@ -53,13 +53,13 @@ type largeInputs struct {
 	*kernel.Shared
 	objects   *objects.Table
 	locations *remoteobjects.Locations
-	files     *DurableFiles
+	files     *RestorableFiles
 
 	// The loaded code that actors may share, by its name; an object may have been freed since.
 	restored map[string]*ownership.Object
 
 	// The most recently hashed code and its digest, so that many actors of one class hash it once. The turn of
-	// DurableFiles guards them.
+	// RestorableFiles guards them.
 	hashed *ownership.Value
 	digest []byte
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
-func durable(o *op) { o.Detached, o.Retries = true, 5 }
+func restorable(o *op) { o.Detached, o.Retries = true, 5 }
 
-// lostWithItsOwner is a driver on node 2 whose task on node 3 runs a script, and then creates the durable actor v1
+// lostWithItsOwner is a driver on node 2 whose task on node 3 runs a script, and then creates the restorable actor v1
 // there. That actor keeps the ref v20, and reads it in its constructor. The driver waits for the rest, unless it exits.
 // Node 3 is lost after v8, and a second job then calls v1.
 func lostWithItsOwner(exits bool, before, inTask ops, faults ...scenario.Fault) raceCase {
 	actor := with(named(1, 3), func(o *op) {
-		durable(o)
+		restorable(o)
 		o.Refs, o.Body = vars{20}, ops{keep(21, 20), get(22, 20)}
 	})
 	task := op{
@@ -46,7 +46,7 @@ func lostWithItsOwner(exits bool, before, inTask ops, faults ...scenario.Fault) 
 	}
 }
 
-func TestADurableActorThatIsLostWithItsOwnerRestartsInItsJob(t *testing.T) {
+func TestARestorableActorThatIsLostWithItsOwnerRestartsInItsJob(t *testing.T) {
 	t.Parallel()
 	small, large := ops{{ID: 20, Kind: scenario.Put}}, ops{{ID: 20, Kind: scenario.Put, Stored: true}}
 	computed := ops{{ID: 20, Kind: scenario.Task, On: 3, Retries: 1, Stored: true}}

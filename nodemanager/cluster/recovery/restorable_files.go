@@ -34,18 +34,18 @@ const (
 	storedPartsMax = (128 << 20) / snapshotPartBytes // limits.md: storedParts
 	// argumentPartsMax limits the parts of all arguments, so that they leave room for code and directories.
 	argumentPartsMax = (64 << 20) / snapshotPartBytes // limits.md: argumentParts
-	// collectDelay is how long after the death of a durable actor its files are deleted. A program that deploys a new
-	// version may use them again.
+	// collectDelay is how long after the death of a restorable actor its files are deleted. A program that deploys a
+	// new version may use them again.
 	collectDelay = 10 * time.Second
 )
 
-// errLacksFile means that this node cannot restart a durable actor, because it lacks one of the actor's files.
+// errLacksFile means that this node cannot restart a restorable actor, because it lacks one of the actor's files.
 var errLacksFile = errors.New("a file is missing")
 
-// DurableFiles keeps the files that durable actors need. A Go program is kept in the directories of the nodes that have
-// owned or run the actor. A snapshot, such as a working_dir, is stored in the control plane. Its archive is split over
-// keys that are named SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and lists the names of those
-// parts. Large code and arguments are stored and deleted in the same way (see largeInputs).
+// RestorableFiles keeps the files that restorable actors need. A Go program is kept in the directories of the nodes
+// that have owned or run the actor. A snapshot, such as a working_dir, is stored in the control plane. Its archive is
+// split over keys that are named SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and lists the names of
+// those parts. Large code and arguments are stored and deleted in the same way (see largeInputs).
 //
 // A snapshot that no spec needs is deleted. That is safe while another node stores an actor with the same snapshot,
 // because that node writes the spec first and then changes the version of the index. The deletion requires the versions
@@ -53,7 +53,7 @@ var errLacksFile = errors.New("a file is missing")
 // reservations are read after those versions, and before the specs.
 //
 // Its methods run without the lock, except CollectLater and unreserve.
-type DurableFiles struct {
+type RestorableFiles struct {
 	*kernel.Shared
 	recorder  *recorder.Recorder
 	artifacts *artifact.Cache
@@ -66,57 +66,57 @@ type DurableFiles struct {
 }
 
 // takeTurn waits until no other goroutine stores parts. If it succeeds, the caller must call endTurn.
-func (df *DurableFiles) takeTurn(ctx context.Context) error {
+func (rf *RestorableFiles) takeTurn(ctx context.Context) error {
 	select {
-	case df.turn <- struct{}{}:
+	case rf.turn <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-func (df *DurableFiles) endTurn() { <-df.turn }
+func (rf *RestorableFiles) endTurn() { <-rf.turn }
 
 // keepProgram writes the Go program of a job to the node's directory. It does nothing for other jobs.
-func (df *DurableFiles) keepProgram(j *kernel.Job, hello *mobulav1.Hello) {
-	if !df.Config.Persistent || !hello.GetSendsExecutable() {
+func (rf *RestorableFiles) keepProgram(j *kernel.Job, hello *mobulav1.Hello) {
+	if !rf.Config.Persistent || !hello.GetSendsExecutable() {
 		return
 	}
-	src, err := df.jobs.ExecutableSource(j.ID, artifact.ProgramKey{})
+	src, err := rf.jobs.ExecutableSource(j.ID, artifact.ProgramKey{})
 	if err != nil {
 		return // The job has ended, so its actors are dead.
 	}
 	defer src.Close()
-	if err := df.artifacts.KeepProgram(j.Code.Digest(),
+	if err := rf.artifacts.KeepProgram(j.Code.Digest(),
 		io.NewSectionReader(src.File, src.Offset, src.Size)); err != nil {
-		df.Log.Warn("cannot keep the program of a detached actor for the next start of this node", "program",
+		rf.Log.Warn("cannot keep the program of a detached actor for the next start of this node", "program",
 			j.Program, "error", err)
 	}
 }
 
 // storeSnapshots stores the snapshots of a runtime environment in the control plane. The spec that needs them must have
 // been queued. It tries all of them, and returns the first error.
-func (df *DurableFiles) storeSnapshots(ctx context.Context, environment string) error {
+func (rf *RestorableFiles) storeSnapshots(ctx context.Context, environment string) error {
 	var first error
 	for _, name := range artifact.SnapshotsOf(environment) {
-		first = cmp.Or(first, df.storeSnapshot(ctx, name))
+		first = cmp.Or(first, rf.storeSnapshot(ctx, name))
 	}
 	return first
 }
 
-func (df *DurableFiles) storeSnapshot(ctx context.Context, name string) error {
-	if err := df.takeTurn(ctx); err != nil {
+func (rf *RestorableFiles) storeSnapshot(ctx context.Context, name string) error {
+	if err := rf.takeTurn(ctx); err != nil {
 		return err
 	}
-	defer df.endTurn()
-	return df.storeParts(ctx, name, func() ([]byte, error) { return df.artifacts.Archive(name, storedSnapshotMax) })
+	defer rf.endTurn()
+	return rf.storeParts(ctx, name, func() ([]byte, error) { return rf.artifacts.Archive(name, storedSnapshotMax) })
 }
 
 // storeParts stores the bytes that read returns under a name, unless the control plane has that name. The caller has
 // the turn.
-func (df *DurableFiles) storeParts(ctx context.Context, name string, read func() ([]byte, error)) error {
-	index, err := kernel.ReadKey(ctx, df.Shared, keyspace.Snapshots, name)
-	if err == nil && index != nil && kernel.ApplyKeyCommand(ctx, df.recorder,
+func (rf *RestorableFiles) storeParts(ctx context.Context, name string, read func() ([]byte, error)) error {
+	index, err := kernel.ReadKey(ctx, rf.Shared, keyspace.Snapshots, name)
+	if err == nil && index != nil && kernel.ApplyKeyCommand(ctx, rf.recorder,
 		kernel.PutKeyCommand(keyspace.Snapshots, name, index.GetValue(), index.GetVersion())) == nil {
 		return nil
 	}
@@ -126,27 +126,27 @@ func (df *DurableFiles) storeParts(ctx context.Context, name string, read func()
 	}
 	digest := sha256.Sum256(archive) // Archives of one snapshot differ between nodes, so their parts must not mix.
 	prefix := fmt.Sprintf("%s/%x/", name, digest[:8])
-	if err := df.checkRoom(ctx, prefix, len(archive)); err != nil {
+	if err := rf.checkRoom(ctx, prefix, len(archive)); err != nil {
 		return err
 	}
 	var parts []string
 	for part := range slices.Chunk(archive, snapshotPartBytes) {
 		key := prefix + strconv.Itoa(len(parts))
 		put := kernel.PutKeyCommand(keyspace.Snapshots, key, part, 0)
-		if err := kernel.ApplyKeyCommand(ctx, df.recorder, put); err != nil {
+		if err := kernel.ApplyKeyCommand(ctx, rf.recorder, put); err != nil {
 			return err
 		}
 		parts = append(parts, key)
 	}
-	return kernel.ApplyKeyCommand(ctx, df.recorder,
+	return kernel.ApplyKeyCommand(ctx, rf.recorder,
 		kernel.PutKeyCommand(keyspace.Snapshots, name, []byte(strings.Join(parts, " ")), 0))
 }
 
 // checkRoom returns an error if an archive of that size would exceed storedPartsMax. It replaces the parts that have
 // the prefix, which an interrupted attempt has left. Nodes that store archives at the same time may exceed the limit
 // together.
-func (df *DurableFiles) checkRoom(ctx context.Context, prefix string, size int) error {
-	keys, err := kernel.KeysOf(ctx, df.Shared, keyspace.Snapshots, false)
+func (rf *RestorableFiles) checkRoom(ctx context.Context, prefix string, size int) error {
+	keys, err := kernel.KeysOf(ctx, rf.Shared, keyspace.Snapshots, false)
 	if err != nil {
 		return err
 	}
@@ -168,22 +168,22 @@ func (df *DurableFiles) checkRoom(ctx context.Context, prefix string, size int) 
 }
 
 // reserve keeps the parts of a name from being deleted while they are stored for an actor.
-func (df *DurableFiles) reserve(ctx context.Context, name string, actor id.Actor) error {
-	return kernel.ApplyKeyCommand(ctx, df.recorder,
-		kernel.PutKeyCommand(keyspace.Uploads, name+"/"+actor.String(), kernel.MustEncode(df.NodeRef()), 0))
+func (rf *RestorableFiles) reserve(ctx context.Context, name string, actor id.Actor) error {
+	return kernel.ApplyKeyCommand(ctx, rf.recorder,
+		kernel.PutKeyCommand(keyspace.Uploads, name+"/"+actor.String(), kernel.MustEncode(rf.NodeRef()), 0))
 }
 
 // unreserve ends a reservation.
-func (df *DurableFiles) unreserve(name string, actor id.Actor) {
-	df.recorder.Record(kernel.DeleteKeyCommand(keyspace.Uploads, name+"/"+actor.String(), 0), nil)
+func (rf *RestorableFiles) unreserve(name string, actor id.Actor) {
+	rf.recorder.Record(kernel.DeleteKeyCommand(keyspace.Uploads, name+"/"+actor.String(), 0), nil)
 }
 
 // reserved returns the names that have a reservation. It deletes the reservations of dead nodes.
-func (df *DurableFiles) reserved(ctx context.Context) (map[string]bool, error) {
-	keys, err := kernel.KeysOf(ctx, df.Shared, keyspace.Uploads, true)
+func (rf *RestorableFiles) reserved(ctx context.Context) (map[string]bool, error) {
+	keys, err := kernel.KeysOf(ctx, rf.Shared, keyspace.Uploads, true)
 	names := make(map[string]bool)
 	for _, key := range keys {
-		if !df.isAbandoned(ctx, key) || kernel.ApplyKeyCommand(ctx, df.recorder,
+		if !rf.isAbandoned(ctx, key) || kernel.ApplyKeyCommand(ctx, rf.recorder,
 			kernel.DeleteKeyCommand(keyspace.Uploads, key.GetKey(), key.GetVersion())) != nil {
 			name, _, _ := strings.Cut(key.GetKey(), "/")
 			names[name] = true
@@ -193,35 +193,35 @@ func (df *DurableFiles) reserved(ctx context.Context) (map[string]bool, error) {
 }
 
 // isAbandoned reports whether the node that has written a reservation is known to be dead.
-func (df *DurableFiles) isAbandoned(ctx context.Context, reservation *mobulav1.KeyRecord) bool {
+func (rf *RestorableFiles) isAbandoned(ctx context.Context, reservation *mobulav1.KeyRecord) bool {
 	writer := new(mobulav1.NodeRef)
 	if writer.UnmarshalVT(reservation.GetValue()) != nil || len(writer.GetNodeId()) != len(id.Node{}) {
 		return true
 	}
-	if id.Node(writer.GetNodeId()) == df.ID {
-		return writer.GetEpoch() != df.Config.Epoch
+	if id.Node(writer.GetNodeId()) == rf.ID {
+		return writer.GetEpoch() != rf.Config.Epoch
 	}
-	found, err := kernel.ReadRecord(ctx, df.Shared,
+	found, err := kernel.ReadRecord(ctx, rf.Shared,
 		&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: writer.GetNodeId()})
 	return err == nil && (found.GetNode() == nil || deaths.Through(found.GetNode()) >= writer.GetEpoch())
 }
 
 // hasSnapshots reports whether the control plane is known to have all snapshots of a runtime environment.
-func (df *DurableFiles) hasSnapshots(ctx context.Context, environment string) bool {
+func (rf *RestorableFiles) hasSnapshots(ctx context.Context, environment string) bool {
 	return !slices.ContainsFunc(artifact.SnapshotsOf(environment), func(name string) bool {
-		index, err := kernel.ReadKey(ctx, df.Shared, keyspace.Snapshots, name)
+		index, err := kernel.ReadKey(ctx, rf.Shared, keyspace.Snapshots, name)
 		return err != nil || index == nil
 	})
 }
 
 // provide loads the snapshots of an actor, and opens its program if this node has a copy. An error wraps errLacksFile
 // unless it comes from the control plane.
-func (df *DurableFiles) provide(ctx context.Context, o *ownerlessActor) error {
-	if err := o.checkInterpreter(ctx, df.workers.StartTool); err != nil {
+func (rf *RestorableFiles) provide(ctx context.Context, o *ownerlessActor) error {
+	if err := o.checkInterpreter(ctx, rf.workers.StartTool); err != nil {
 		return cmp.Or(ctx.Err(), fmt.Errorf("%w: %w", errLacksFile, err))
 	}
-	for _, name := range df.artifacts.MissingSnapshots(artifact.Required(o.environment())) {
-		if err := df.loadSnapshot(ctx, name); err != nil {
+	for _, name := range rf.artifacts.MissingSnapshots(artifact.Required(o.environment())) {
+		if err := rf.loadSnapshot(ctx, name); err != nil {
 			return err
 		}
 	}
@@ -229,15 +229,15 @@ func (df *DurableFiles) provide(ctx context.Context, o *ownerlessActor) error {
 		return nil
 	}
 	// The caller reports a missing program.
-	if o.executable, _ = df.artifacts.OpenProgram(o.hello.GetExecutableHash()); o.executable == nil {
-		o.executable, _ = df.artifacts.OpenKeptProgram(o.hello.GetExecutableHash())
+	if o.executable, _ = rf.artifacts.OpenProgram(o.hello.GetExecutableHash()); o.executable == nil {
+		o.executable, _ = rf.artifacts.OpenKeptProgram(o.hello.GetExecutableHash())
 	}
 	return nil
 }
 
 // loadSnapshot creates a snapshot from its archive in the control plane.
-func (df *DurableFiles) loadSnapshot(ctx context.Context, name string) error {
-	archive, err := df.loadParts(ctx, name)
+func (rf *RestorableFiles) loadSnapshot(ctx context.Context, name string) error {
+	archive, err := rf.loadParts(ctx, name)
 	if errors.Is(err, errLacksFile) {
 		return fmt.Errorf(
 			"%w: neither this node nor the control plane has the directory %s of the actor's runtime environment",
@@ -246,7 +246,7 @@ func (df *DurableFiles) loadSnapshot(ctx context.Context, name string) error {
 	} else if err != nil {
 		return err
 	}
-	if err := df.artifacts.Unarchive(name, archive); err != nil {
+	if err := rf.artifacts.Unarchive(name, archive); err != nil {
 		return fmt.Errorf("%w: unpack %s: %w", errLacksFile, name, err)
 	}
 	return nil
@@ -254,15 +254,15 @@ func (df *DurableFiles) loadSnapshot(ctx context.Context, name string) error {
 
 // loadParts returns the bytes that are stored under a name. An error wraps errLacksFile unless it comes from the
 // control plane.
-func (df *DurableFiles) loadParts(ctx context.Context, name string) (data []byte, err error) {
-	index, err := kernel.ReadKey(ctx, df.Shared, keyspace.Snapshots, name)
+func (rf *RestorableFiles) loadParts(ctx context.Context, name string) (data []byte, err error) {
+	index, err := kernel.ReadKey(ctx, rf.Shared, keyspace.Snapshots, name)
 	if err != nil {
 		return nil, err
 	} else if index == nil {
 		return nil, fmt.Errorf("%w: the key %s does not exist", errLacksFile, name)
 	}
 	for key := range strings.FieldsSeq(string(index.GetValue())) {
-		part, err := kernel.ReadKey(ctx, df.Shared, keyspace.Snapshots, key)
+		part, err := kernel.ReadKey(ctx, rf.Shared, keyspace.Snapshots, key)
 		if err != nil {
 			return nil, err
 		} else if part == nil {
@@ -274,37 +274,37 @@ func (df *DurableFiles) loadParts(ctx context.Context, name string) (data []byte
 }
 
 // CollectLater calls collect after collectDelay, unless a call is scheduled already.
-func (df *DurableFiles) CollectLater() {
-	if df.collecting {
+func (rf *RestorableFiles) CollectLater() {
+	if rf.collecting {
 		return
 	}
-	df.collecting = df.Loop.GoBackground(func() {
+	rf.collecting = rf.Loop.GoBackground(func() {
 		select {
 		case <-time.After(collectDelay):
-		case <-df.Ctx.Done():
+		case <-rf.Ctx.Done():
 			return
 		}
-		df.Loop.Locked(func() { df.collecting = false })
-		ctx, cancel := context.WithTimeout(df.Ctx, time.Minute)
+		rf.Loop.Locked(func() { rf.collecting = false })
+		ctx, cancel := context.WithTimeout(rf.Ctx, time.Minute)
 		defer cancel()
-		if err := df.collect(ctx, time.Now().Add(-collectDelay)); err != nil && df.Ctx.Err() == nil {
-			df.Log.Warn("cannot delete the files of dead detached actors", "error", err)
+		if err := rf.collect(ctx, time.Now().Add(-collectDelay)); err != nil && rf.Ctx.Err() == nil {
+			rf.Log.Warn("cannot delete the files of dead detached actors", "error", err)
 		}
 	})
 }
 
 // collect deletes the stored snapshots and inputs that no spec needs. It also deletes such programs of this node if
 // they were kept before a time.
-func (df *DurableFiles) collect(ctx context.Context, before time.Time) error {
-	stored, err := kernel.KeysOf(ctx, df.Shared, keyspace.Snapshots, false)
+func (rf *RestorableFiles) collect(ctx context.Context, before time.Time) error {
+	stored, err := kernel.KeysOf(ctx, rf.Shared, keyspace.Snapshots, false)
 	if err != nil {
 		return err
 	}
-	needed, err := df.reserved(ctx)
+	needed, err := rf.reserved(ctx)
 	if err != nil {
 		return err
 	}
-	specs, err := kernel.KeysOf(ctx, df.Shared, keyspace.DurableActors, true)
+	specs, err := kernel.KeysOf(ctx, rf.Shared, keyspace.RestorableActors, true)
 	if err != nil {
 		return err
 	}
@@ -321,12 +321,12 @@ func (df *DurableFiles) collect(ctx context.Context, before time.Time) error {
 	}
 	for _, key := range stored { // An index comes before its parts.
 		if name, _, _ := strings.Cut(key.GetKey(), "/"); !needed[name] {
-			needed[name] = kernel.ApplyKeyCommand(ctx, df.recorder,
+			needed[name] = kernel.ApplyKeyCommand(ctx, rf.recorder,
 				kernel.DeleteKeyCommand(keyspace.Snapshots, key.GetKey(), key.GetVersion())) != nil
 		}
 	}
-	if !df.Config.Persistent {
+	if !rf.Config.Persistent {
 		return nil
 	}
-	return df.artifacts.DropKeptPrograms(needed, before)
+	return rf.artifacts.DropKeptPrograms(needed, before)
 }

@@ -9,7 +9,7 @@ import (
 
 func TestASpecOfANewerFormatIsNotRead(t *testing.T) {
 	t.Parallel()
-	if _, err := decodeOwnerless(kernel.MustEncode(&mobulav1.DetachedActor{Version: durableVersion + 1})); err == nil {
+	if _, err := decodeOwnerless(kernel.MustEncode(&mobulav1.DetachedActor{Version: specVersion + 1})); err == nil {
 		t.Error("the spec was decoded")
 	}
 }

@@ -80,7 +80,7 @@ func openWithKeys(t *testing.T, keys ...*mobulav1.KeyRecord) *nodetest.World {
 		for _, key := range keys {
 			c.Keys[key.GetNamespace()+"\x00"+key.GetKey()] = key
 			if aid, err := id.Parse[id.Actor](key.GetKey()); err == nil &&
-				key.GetNamespace() == keyspace.DurableActors {
+				key.GetNamespace() == keyspace.RestorableActors {
 				c.Effects <- &mobulav1.Effect{Kind: &mobulav1.Effect_PlaceActor{PlaceActor: aid[:]}}
 			}
 		}
@@ -88,12 +88,12 @@ func openWithKeys(t *testing.T, keys ...*mobulav1.KeyRecord) *nodetest.World {
 	})
 }
 
-// classWith starts a driver, and registers a durable class whose code is stored.
+// classWith starts a driver, and registers a restorable class whose code is stored.
 func classWith(w *nodetest.World, code []byte) (d *nodetest.Peer, class uint32) {
 	// A restart needs an interpreter that exists.
 	d = w.Driver(nodetest.InPythonHello, func(h *mobulav1.Hello) { h.WorkerArgs = []string{"/bin/sh"} })
 	oid := d.Put(d.Write(code))
-	class = d.Template(nodetest.AnActor, durableActor, func(m *mobulav1.Template) { m.Definition = oid[:] })
+	class = d.Template(nodetest.AnActor, restorableActor, func(m *mobulav1.Template) { m.Definition = oid[:] })
 	return d, class
 }
 
@@ -109,15 +109,16 @@ func keysIn(w *nodetest.World, namespace string) []*mobulav1.KeyRecord {
 	return keys
 }
 
-func durableKeys(w *nodetest.World) []*mobulav1.KeyRecord {
-	return slices.Concat(keysIn(w, keyspace.DurableActors), keysIn(w, keyspace.Snapshots), keysIn(w, keyspace.Uploads))
+func restorableKeys(w *nodetest.World) []*mobulav1.KeyRecord {
+	return slices.Concat(keysIn(w, keyspace.RestorableActors), keysIn(w, keyspace.Snapshots),
+		keysIn(w, keyspace.Uploads))
 }
 
 // awaitCodeKeys deletes the code that no spec needs, until the control plane has that many keys of code.
 func awaitCodeKeys(w *nodetest.World, want int) {
 	w.T.Helper()
 	wait.UntilMet(w.T, func() string {
-		if err := w.N.DurableFiles.Collect(w.T.Context(), time.Time{}); err != nil {
+		if err := w.N.RestorableFiles.Collect(w.T.Context(), time.Time{}); err != nil {
 			return err.Error()
 		}
 		if got := len(keysIn(w, keyspace.Snapshots)); got != want {
@@ -159,7 +160,7 @@ func restarts(w *nodetest.World) (id.Object, *mobulav1.Value) {
 
 func hasValue(w *nodetest.World, oid id.Object, want []byte) {
 	w.T.Helper()
-	if got, err := w.N.All.Recovery.Durable.ReadInput(w.T.Context(), oid); err != nil || !bytes.Equal(got, want) {
+	if got, err := w.N.All.Recovery.Restorable.ReadInput(w.T.Context(), oid); err != nil || !bytes.Equal(got, want) {
 		w.T.Errorf("the restarted actor has another input, of %d bytes; error %v", len(got), err)
 	}
 }
@@ -192,7 +193,7 @@ func TestActorsOfOneClassShareTheirLargeCodeUntilTheLastIsDead(t *testing.T) {
 			t.Errorf("%d parts were written, want 3", len(parts))
 		}
 
-		next := openWithKeys(t, durableKeys(w)...)
+		next := openWithKeys(t, restorableKeys(w)...)
 		first, _ := restarts(next)
 		hasValue(next, first, largeCode)
 		wait.UntilMet(t, func() (unmet string) {
@@ -205,7 +206,7 @@ func TestActorsOfOneClassShareTheirLargeCodeUntilTheLastIsDead(t *testing.T) {
 			})
 			return unmet
 		})
-		again := openWithKeys(t, durableKeys(next)...) // The new owner has stored the specs again.
+		again := openWithKeys(t, restorableKeys(next)...) // The new owner has stored the specs again.
 		oid, _ := restarts(again)
 		hasValue(again, oid, largeCode)
 
@@ -253,10 +254,10 @@ func TestCodeThatIsBeingStoredIsDeletedOnlyIfItsNodeIsLost(t *testing.T) {
 				written[0].Value = kernel.MustEncode(&mobulav1.NodeRef{NodeId: writer[:], Epoch: 1})
 				next := openWithKeys(t, written...)
 				next.Control.Locked(func() { next.Control.Others = []id.Node{live} })
-				if err := next.N.DurableFiles.Collect(t.Context(), time.Time{}); err != nil {
+				if err := next.N.RestorableFiles.Collect(t.Context(), time.Time{}); err != nil {
 					t.Fatal(err)
 				}
-				if left := durableKeys(next); len(left) != want {
+				if left := restorableKeys(next); len(left) != want {
 					t.Errorf("after write %d of node %v, %d keys are left", len(written), writer, len(left))
 				}
 			}
@@ -275,7 +276,7 @@ func TestAnIncompleteSpecIsDeletedWithItsCode(t *testing.T) {
 		keys[0].Value = kernel.MustEncode(&mobulav1.DetachedActor{Version: 3, Code: spec.GetCode()})
 		w := openWithKeys(t, keys...)
 		awaitCodeKeys(w, 0)
-		if left := durableKeys(w); len(left) > 0 {
+		if left := restorableKeys(w); len(left) > 0 {
 			t.Errorf("%d keys are left", len(left))
 		}
 	})
@@ -306,7 +307,7 @@ func TestAnActorWhoseCodeIsNotStoredRunsAndItsCreatorIsWarnedOnce(t *testing.T) 
 				w.PythonWorker().Resumes(actor)
 				d.Result(actor, 0)
 				d.Silence()
-				if specs := keysIn(w, keyspace.DurableActors); len(specs) > 0 {
+				if specs := keysIn(w, keyspace.RestorableActors); len(specs) > 0 {
 					t.Errorf("the actor has a spec")
 				}
 			})
@@ -347,14 +348,14 @@ func TestLargeArgumentsAreStoredBeforeTheConstructorRunsAndUntilTheActorIsDead(t
 		argument := d.Put(d.Write(largeArgument))
 		actor := d.Submit(class, nodetest.Refs(argument, argument))
 		readingWorker(w).Executes(actor)
-		keys := durableKeys(w)
+		keys := restorableKeys(w)
 		if len(keys) != 1+4+3 {
 			t.Errorf("there are %d keys, want a spec, and the parts and the index of each input", len(keys))
 		}
 		next := openWithKeys(t, keys...)
 		restartsWithArguments(next)
 		awaitCodeKeys(next, 4+3)
-		restartsWithArguments(openWithKeys(t, durableKeys(next)...)) // The new owner has stored the spec again.
+		restartsWithArguments(openWithKeys(t, restorableKeys(next)...)) // The new owner has stored the spec again.
 
 		d.Send(&mobulav1.KillActor{ActorId: actor.ID[:], NoRestart: true})
 		d.Outcome(actor)
@@ -382,7 +383,7 @@ func TestArgumentsLeaveRoomForCode(t *testing.T) {
 		d.Result(refused, 0)
 		stored := d.Submit(class)
 		w.PythonWorker().Executes(stored)
-		if specs := keysIn(w, keyspace.DurableActors); len(specs) != 1 || specs[0].GetKey() != stored.ID.String() {
+		if specs := keysIn(w, keyspace.RestorableActors); len(specs) != 1 || specs[0].GetKey() != stored.ID.String() {
 			t.Errorf("the specs are %v", specs)
 		}
 	})
@@ -429,7 +430,7 @@ func sampleKeys(t *testing.T, format int) (keys []*mobulav1.KeyRecord) {
 func TestAStoredActorOfEachFormatRestarts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		for format := 2; format <= recovery.DurableVersion; format++ {
+		for format := 2; format <= recovery.SpecVersion; format++ {
 			keys := sampleKeys(t, format)
 			o, err := recovery.DecodeOwnerless(keys[0].GetValue())
 			if err != nil || (len(o.Owners()) == 1) != (format == 3) {

@@ -13,10 +13,10 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/nodetest"
 )
 
-// ownerInSpec returns the owner that the stored spec of a durable actor names for an object.
+// ownerInSpec returns the owner that the stored spec of a restorable actor names for an object.
 func ownerInSpec(t *testing.T, w *nodetest.World, actor nodetest.Call, oid id.Object) id.Node {
 	t.Helper()
-	key, err := kernel.ReadKey(t.Context(), w.N.Shared, keyspace.DurableActors, actor.ID.String())
+	key, err := kernel.ReadKey(t.Context(), w.N.Shared, keyspace.RestorableActors, actor.ID.String())
 	spec := new(mobulav1.DetachedActor)
 	if err != nil || spec.UnmarshalVT(key.GetValue()) != nil {
 		t.Fatalf("the key is %v, error %v", key, err)
@@ -24,7 +24,7 @@ func ownerInSpec(t *testing.T, w *nodetest.World, actor nodetest.Call, oid id.Ob
 	return remoteobjects.PeersByObject(spec.GetOwners())[oid].Node
 }
 
-func TestTheSpecOfADurableActorNamesTheNewOwnerOfItsRefs(t *testing.T) {
+func TestTheSpecOfARestorableActorNamesTheNewOwnerOfItsRefs(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := nodetest.OpenThreeNodes(t)

@@ -22,10 +22,10 @@ import (
 var (
 	errInputMissing  = errors.New("the code or an argument is not ready")
 	errInputTooLarge = fmt.Errorf("the code or an argument has more than %d MiB", storedSnapshotMax>>20)
-	errSpecTooLarge  = fmt.Errorf("the options and the small arguments have more than %d MiB", durableRecordMax>>20)
+	errSpecTooLarge  = fmt.Errorf("the options and the small arguments have more than %d MiB", specBytesMax>>20)
 )
 
-// specEncoder writes the specs of durable actors, which durable_spec.go reads. It has no state.
+// specEncoder writes the specs of restorable actors, which restorable_spec.go reads. It has no state.
 type specEncoder struct {
 	*kernel.Shared
 	overflow *objects.Overflow
@@ -73,7 +73,7 @@ func (se *specEncoder) describe(a *kernel.Actor) (*mobulav1.DetachedActor, []lar
 		return nil, nil, errInputMissing
 	}
 	m := &mobulav1.DetachedActor{
-		Version:  durableVersion,
+		Version:  specVersion,
 		Template: kernel.MustEncode(a.Template.Frame),
 		Submit:   a.Spec.Raw,
 	}
