@@ -59,9 +59,9 @@ type Config struct {
 	// DataDir holds the files that may be large, in case Dir is in memory: logs, and the files that jobs send to their
 	// workers. If it is empty, they go into Dir. A log directory that already exists in Dir stays there.
 	DataDir string
-	// Durable stores the control plane's data in Dir, so that it survives a restart. Otherwise the data is kept in
+	// Persistent stores the control plane's data in Dir, so that it survives a restart. Otherwise the data is kept in
 	// memory.
-	Durable bool
+	Persistent bool
 	// Discoverable lets programs of this user on this machine find the node by the address of its cluster, or by
 	// "auto".
 	Discoverable bool
@@ -112,7 +112,7 @@ type Config struct {
 	Faults Faults `json:"-"`
 	// Cluster is cluster.Open, which Listen and Join need.
 	Cluster OpenCluster `json:"-"`
-	// Alone is cluster.OpenAlone. A node without Listen and Join needs it for Durable, shards and backups.
+	// Alone is cluster.OpenAlone. A node without Listen and Join needs it for Persistent, shards and backups.
 	Alone func(context.Context, Host) (ControlPlane, error) `json:"-"`
 	// Listen is the address on which the node listens for other nodes: "HOST", "HOST:PORT" or "HOST:FIRST-LAST". If it
 	// is empty, a head runs standalone, and a member listens on the local address from which it reached its server.
@@ -239,7 +239,7 @@ func (a *Agent) open(ctx context.Context) error {
 	if a.cfg.Limits, err = a.cfg.Limits.withEnvironment(); err != nil {
 		return err
 	}
-	if a.dir, err = openDirectory(a.cfg.Dir, a.cfg.Durable); err != nil {
+	if a.dir, err = openDirectory(a.cfg.Dir, a.cfg.Persistent); err != nil {
 		return err
 	}
 	if err := a.openLogs(); err != nil {
@@ -266,7 +266,7 @@ func (a *Agent) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if a.cfg.Durable && hasLeader {
+	if a.cfg.Persistent && hasLeader {
 		a.reportPreviousEpoch(ctx)
 		if err := a.forgetMembers(ctx); err != nil {
 			a.log.Warn("members from the previous epoch are still listed", "error", err)
@@ -305,10 +305,12 @@ func (a *Agent) open(ctx context.Context) error {
 // openControl opens the standalone control plane or the node's cluster membership. It serves that and the node's state
 // on the API socket.
 func (a *Agent) openControl(ctx context.Context) (_ *stateapi.Server, err error) {
-	control := controlplane.Config{Dir: filepath.Join(a.cfg.Dir, controlName), InMemory: !a.cfg.Durable, Logger: a.log}
+	control := controlplane.Config{
+		Dir: filepath.Join(a.cfg.Dir, controlName), InMemory: !a.cfg.Persistent, Logger: a.log,
+	}
 	host := Host{Config: a.cfg, Ref: a.refOf(), Control: control, Log: a.log, Registration: a.registration}
 	about := stateapi.Config{Shutdown: a.cfg.Shutdown}
-	if a.cfg.Durable && a.cfg.Serves() {
+	if a.cfg.Persistent && a.cfg.Serves() {
 		about.ControlDir = control.Dir
 	}
 	var part registrar
@@ -424,7 +426,7 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		OwnProcess:       true,
 		MinimalWorkerEnv: a.cfg.MinimalWorkerEnv,
 		Shutdown:         a.cfg.Shutdown,
-		Persistent:       a.cfg.Durable,
+		Persistent:       a.cfg.Persistent,
 		PreviousEpoch:    a.previousEpoch,
 		GPUVariable:      capacity.gpuVariable,
 		GPUMonitor:       capacity.gpuMonitor,
@@ -530,7 +532,7 @@ func (a *Agent) close() error {
 			}
 		}
 		errs = append(errs, a.cluster.Close())
-	} else if a.node != nil && a.cfg.Durable {
+	} else if a.node != nil && a.cfg.Persistent {
 		errs = append(errs, a.recordShutdown(ownRecordTimeout))
 	}
 	if a.tracer != nil {

@@ -23,7 +23,7 @@ import (
 func small(dir string) agent.Config {
 	return agent.Config{
 		Dir:        dir,
-		Durable:    true,
+		Persistent: true,
 		Alone:      cluster.OpenAlone,
 		CPUs:       1,
 		Memory:     1 << 20,
@@ -134,7 +134,7 @@ func TestFilesOfAnAgentArePrivate(t *testing.T) {
 	})
 }
 
-func TestDurableAgentKeepsItsNodeIDAcrossRestarts(t *testing.T) {
+func TestPersistentAgentKeepsItsNodeIDAcrossRestarts(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		dir := shortDir(t)
@@ -168,11 +168,11 @@ func TestDurableAgentKeepsItsNodeIDAcrossRestarts(t *testing.T) {
 	})
 }
 
-func TestAgentThatIsNotDurableGetsANewNodeID(t *testing.T) {
+func TestAgentThatIsNotPersistentGetsANewNodeID(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
 		cfg := small(shortDir(t))
-		cfg.Durable, cfg.Alone = false, nil
+		cfg.Persistent, cfg.Alone = false, nil
 		h := openAgent(t, cfg)
 		first := nodeRef(t, h)
 		closeHead(t, h)
@@ -227,7 +227,7 @@ func TestAgentThatFailsToStartReleasesTheDirectory(t *testing.T) {
 			damaged, ok := errors.AsType[*shard.CorruptError](err)
 			return ok && strings.HasSuffix(damaged.Path, filepath.Join("control", "shard-0", "raft.db"))
 		}},
-		{"durable without the code for it",
+		{"persistent without the code for it",
 			func(cfg *agent.Config) error { cfg.Alone = nil; return nil }, func(err error) bool {
 				return strings.Contains(err.Error(), "Config.Alone is nil")
 			}},

@@ -128,9 +128,9 @@ func (c *Config) checkCluster() error {
 		return errors.New("this program has no code for clusters: Config.Cluster is nil")
 	case c.Shards > 1 && (!c.Serves() || c.alone() && c.Alone == nil):
 		return errors.New("this node cannot have shards: it is a member, or Config.Alone is nil")
-	case c.Durable && c.alone() && c.Alone == nil:
+	case c.Persistent && c.alone() && c.Alone == nil:
 		return errors.New("this program has no code to store the control plane on disk: Config.Alone is nil")
-	case c.Join != nil && c.Join.Control && !c.Durable:
+	case c.Join != nil && c.Join.Control && !c.Persistent:
 		return errors.New("a server of a replicated control plane must store its data on disk")
 	}
 	return nil

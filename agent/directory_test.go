@@ -57,7 +57,7 @@ func TestDirectoryHasOneAgentAtATime(t *testing.T) {
 	}
 }
 
-func TestDurableNodeKeepsItsIdAndCountsItsEpochs(t *testing.T) {
+func TestPersistentNodeKeepsItsIdAndCountsItsEpochs(t *testing.T) {
 	t.Parallel()
 	path := shortDir(t)
 	var first *directory

@@ -128,7 +128,7 @@ func (s *server) Enlist(ctx context.Context, r *clusterv1.EnlistRequest) (*clust
 	case !g.Control:
 		return nil, status.Error(codes.PermissionDenied,
 			`the token is for members only: "mobula token create --control" creates one for servers`)
-	case !s.cluster.cfg.Durable:
+	case !s.cluster.cfg.Persistent:
 		return nil, status.Error(codes.FailedPrecondition,
 			`its head does not store its data on disk: only a head started by "mobula up" accepts more servers`)
 	}

@@ -362,7 +362,7 @@ func (c *cluster) keepAddresses() {
 		case <-c.ctx.Done():
 			return
 		}
-		if c.updateExitNotice(); !c.cfg.Durable {
+		if c.updateExitNotice(); !c.cfg.Persistent {
 			continue
 		}
 		c.register()

@@ -183,7 +183,7 @@ func given(cmd *cobra.Command, names ...string) bool {
 func (o *upOptions) config(cmd *cobra.Command) (agent.Config, error) {
 	cfg := agent.Config{
 		Dir:              o.dir,
-		Durable:          true,
+		Persistent:       true,
 		Discoverable:     true,
 		CPUs:             o.cpus,
 		Labels:           o.labels,

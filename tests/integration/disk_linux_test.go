@@ -64,7 +64,7 @@ func checkKeys(ctx context.Context, t *testing.T, prefix string, n int) {
 func TestFullDiskLosesNothingThatWasAcknowledged(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		cfg := agent.Config{Durable: true}
+		cfg := agent.Config{Persistent: true}
 		node := harness.StartNode(t, cfg)
 		cfg.Dir = node.Dir
 		ctx, stop := harness.OpenUntil(t, mobula.WithAddress(node.Address), mobula.WithNamespace("disk"))
@@ -115,7 +115,7 @@ func TestFullDiskLosesNothingThatWasAcknowledged(t *testing.T) {
 func TestNodeRefusesADamagedDirectory(t *testing.T) {
 	t.Parallel()
 	harness.Alone(t, func() {
-		cfg := agent.Config{Durable: true}
+		cfg := agent.Config{Persistent: true}
 		node := harness.StartNode(t, cfg)
 		cfg.Dir = node.Dir
 		ctx, stop := harness.OpenUntil(t, mobula.WithAddress(node.Address), mobula.WithNamespace("disk"))

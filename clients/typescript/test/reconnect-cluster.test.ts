@@ -15,12 +15,12 @@ import {
   add,
   type Counter,
   Counters,
-  durable,
   type Journal,
   Journals,
   type Node,
   reaches,
   recordStates,
+  restorable,
   startNodes,
   TOKEN,
   underLoad,
@@ -52,12 +52,12 @@ for (const [owner, ownerRole] of ROLES.entries()) {
         const nodes = (await startNodes(t, 3)) as [Node, Node, Node];
         const [head, old, next] = nodes;
         await mobula.init({ address: nodes[owner]?.directory ?? "", namespace: "shop" });
-        const placed = durable.options({ scheduling: { nodeId: nodes[host]?.id ?? "", soft: true } });
+        const placed = restorable.options({ scheduling: { nodeId: nodes[host]?.id ?? "", soft: true } });
         await mobula.get(placed.remote().echo.remote(1));
         await mobula.shutdown();
         await initRemotely([old, next]);
         const states = recordStates(t);
-        const journal = (owner + host) % 2 ? durable.remote() : await mobula.getActor<Journal>("journal");
+        const journal = (owner + host) % 2 ? restorable.remote() : await mobula.getActor<Journal>("journal");
         await underLoad(journal, () => head.run("drain", old.id, "--timeout", "60s"));
         assert.deepEqual(states, ["draining", "connected"]);
       },
@@ -69,7 +69,7 @@ test("a service leaves a draining node without a failed or reordered call", LONG
   const [head, member] = (await startNodes(t, 2)) as [Node, Node];
   await mobula.init({ address: `${head.directory}-missing, ${member.directory}, ${head.directory}` });
   const states = recordStates(t);
-  await underLoad(durable.remote(), () => head.run("drain", member.id, "--timeout", "60s"));
+  await underLoad(restorable.remote(), () => head.run("drain", member.id, "--timeout", "60s"));
   assert.deepEqual(states, ["draining", "connected"]);
 });
 
@@ -108,7 +108,7 @@ test("a remote service keeps nothing of the sessions that it has lost", LONG, as
   setFlagsFromString("--expose-gc");
   const [, ...members] = (await startNodes(t, 3)) as [Node, Node, Node];
   await initRemotely(members);
-  const journal = durable.remote();
+  const journal = restorable.remote();
   const descriptors = () => readdirSync("/dev/fd").length;
   const lost: WeakRef<object>[] = [];
   let baseline = 0;

@@ -3,13 +3,13 @@ import { test } from "node:test";
 
 import { splitAddresses } from "../src/driver.js";
 import * as mobula from "../src/index.js";
-import { add, durable, Journals, type Node, nap, reaches, recordStates, startNodes } from "./service.js";
+import { add, Journals, type Node, nap, reaches, recordStates, restorable, startNodes } from "./service.js";
 
 test("after a restart of its node, a driver has lost its refs and keeps its detached actors", async (t) => {
   const [node] = (await startNodes(t, 1)) as [Node];
   await mobula.init({ address: node.directory });
   const states = recordStates(t);
-  const [created, alias, own] = [durable.remote(), durable.remote(), Journals.remote()];
+  const [created, alias, own] = [restorable.remote(), restorable.remote(), Journals.remote()];
   await mobula.get([created.echo.remote(1), alias.echo.remote(1)]);
   await mobula.kv.put("key", "value");
   const [stored, running] = [await mobula.put(1), nap.remote()];

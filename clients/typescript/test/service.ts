@@ -42,7 +42,12 @@ export class Counter {
 
 export const Counters = mobula.actor("Counter", Counter, { numCpus: 0 });
 export const Journals = mobula.actor("Journal", Journal, { numCpus: 0 });
-export const durable = Journals.options({ name: "journal", lifetime: "detached", maxRestarts: -1, getIfExists: true });
+export const restorable = Journals.options({
+  name: "journal",
+  lifetime: "detached",
+  maxRestarts: -1,
+  getIfExists: true,
+});
 export const add = mobula.remote("add", (a: number, b: number) => a + b);
 export const nap = mobula.remote("nap", () => sleep(600_000));
 const measure = mobula.remote("measure", async ([ref]: [mobula.Ref<Uint8Array>], journal: mobula.Actor<Journal>) =>

@@ -198,7 +198,7 @@ func (l *launch) prepareDir() (err error) {
 	node := &l.cfg.Node
 	switch {
 	case l.storage != "":
-		node.Dir, node.Durable = l.storage, true
+		node.Dir, node.Persistent = l.storage, true
 		node.DataDir, err = raynode.OpenStorage(l.storage, l.flags.tempDir)
 	case l.inBackground():
 		node.Dir = os.Getenv(dirVariable)

@@ -244,7 +244,7 @@ func serveNode(_ context.Context, input string, out io.Writer) error {
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	cfg.Cluster = cluster.Open
 	addGateway(&cfg)
-	if cfg.Durable {
+	if cfg.Persistent {
 		cfg.Alone = cluster.OpenAlone
 	}
 	lost := make(chan error, 1)

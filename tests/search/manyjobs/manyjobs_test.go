@@ -61,7 +61,7 @@ func check(t *testing.T, err error) {
 func start(t *testing.T, dir string, join *agent.Join, resources map[string]float64) *agent.Agent {
 	t.Helper()
 	a, err := agent.Open(t.Context(), agent.Config{
-		Dir: dir, Durable: join == nil, CPUs: 1, StoreBytes: 100 << 20, Resources: resources, Build: mobula.Version(),
+		Dir: dir, Persistent: join == nil, CPUs: 1, StoreBytes: 100 << 20, Resources: resources, Build: mobula.Version(),
 		Listen: "127.0.0.1", Join: join, Cluster: cluster.Open, Logger: slog.New(slog.DiscardHandler),
 	})
 	check(t, err)

@@ -27,7 +27,7 @@ class Counter:
         return mobula.get(mobula.remote(lambda: "ran").remote())
 
 mobula.init(sys.argv[1], namespace="kept")
-kinds = {"durable": {"max_restarts": -1}, "killed": {"max_restarts": -1}, "not_restartable": {},
+kinds = {"restorable": {"max_restarts": -1}, "killed": {"max_restarts": -1}, "not_restartable": {},
     "far": {"resources": {"far": 1}}}
 for name, options in kinds.items():
     mobula.get(Counter.options(name=name, **options).remote(mobula.put(10)).add.remote())
@@ -52,8 +52,8 @@ def test_the_node_of_their_driver_is_lost(cluster, graceful):
     cluster.add_node(resources={"far": 1})
     subprocess.run([sys.executable, "-c", DRIVER, driver_node.directory], check=True, timeout=60)
     cluster.connect(namespace="kept")
-    durable, killed, not_restartable, far = actors = [
-        mobula.get_actor(name) for name in ("durable", "killed", "not_restartable", "far")
+    restorable, killed, not_restartable, far = actors = [
+        mobula.get_actor(name) for name in ("restorable", "killed", "not_restartable", "far")
     ]
     assert [add(actor) for actor in actors] == [12] * 4
     mobula.kill(killed)
@@ -64,12 +64,12 @@ def test_the_node_of_their_driver_is_lost(cluster, graceful):
     cluster.remove_node(driver_node, allow_graceful=graceful)
 
     assert [add(far), add(mobula.get_actor("far"))] == [13, 14]  # it kept running
-    assert [add(durable), add(mobula.get_actor("durable"))] == [11, 12]  # it was restarted
-    assert mobula.get(durable.nested.remote(), timeout=60) == "ran"
+    assert [add(restorable), add(mobula.get_actor("restorable"))] == [11, 12]  # it was restarted
+    assert mobula.get(restorable.nested.remote(), timeout=60) == "ran"
     for actor in (killed, not_restartable):
         with pytest.raises(exceptions.ActorDiedError):
             add(actor)
-    assert sorted(mobula.util.list_named_actors()) == ["durable", "far"]
+    assert sorted(mobula.util.list_named_actors()) == ["far", "restorable"]
 
 
 def nodes_of(group):

@@ -55,7 +55,7 @@ def test_another_version_is_named_with_the_drivers(hosts):
     assert f"the driver runs Python {VERSION} (/opt/mobula/bin/python)" in said and f"{python} is Python 3.9" in said
 
 
-def test_a_durable_actor_restarts_with_another_interpreter(hosts):
+def test_a_restorable_actor_restarts_with_another_interpreter(hosts):
     head, member = start(hosts)
     program = """
 import mobula, sys
