@@ -32,7 +32,7 @@ export CGO_ENABLED := 0
 # defaults, as a user's program has them. $(1) are further flags.
 default-go = CGO_ENABLED= GOFLAGS="$(USER_GOFLAGS) $(1)"
 
-include $(addprefix tools/make/,setup.mk generate.mk lint.mk test.mk components.mk compat.mk search.mk simulator.mk coverage.mk bench.mk release.mk)
+include $(addprefix tools/make/,setup.mk generate.mk lint.mk test.mk components.mk compat.mk variations.mk search.mk simulator.mk coverage.mk bench.mk release.mk)
 
 ##@ Main commands
 

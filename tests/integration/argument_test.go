@@ -85,6 +85,7 @@ func TestArgumentsThatAreChangedLeaveTheObjectAsItIs(t *testing.T) {
 
 func TestArgumentsThatAreLentFaultOnceTheCallHasReturned(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfPortable(t, "lending needs mremap")
 	harness.Alone(t, func() {
 		ctx := harness.Open(t)
 		for _, n := range sizes[2:] {

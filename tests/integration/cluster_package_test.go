@@ -7,11 +7,13 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/clients/go/mobula/cluster"
+	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
 
 func TestProgramStartsAClusterAndLosesANode(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "the nodes of package cluster have no gateway")
 	far := cluster.Node{Resources: map[string]float64{"far": 1}}
 	nodes, err := cluster.Start(t.Context(), cluster.Node{}, far)
 	if err != nil {

@@ -77,6 +77,7 @@ func startBusy(t *testing.T, g *gate.Gate, node string) (*harness.Process, []*ga
 
 func TestDriverTakesItsNodeAndWorkersAlong(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "it is about the node that Init starts")
 	for way, signals := range driversEnds {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()

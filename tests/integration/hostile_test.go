@@ -98,6 +98,7 @@ func TestUnauthenticatedClientsAreRefusedWithoutHarm(t *testing.T) {
 
 func TestClientThatSaysNothingIsDisconnected(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "it opens no session")
 	long.Test(t, "a client has a minute to send Hello")
 	harness.Alone(t, func() {
 		r := harness.Connect(t, harness.StartNode(t, agent.Config{}))

@@ -291,6 +291,7 @@ func TestArgumentsTogetherMayBeLong(t *testing.T) {
 
 func TestInitSaysWhyItCannotConnect(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "it is about the addresses of nodes on the driver's machine")
 	harness.Alone(t, func() {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "file")
@@ -329,6 +330,7 @@ func TestInitSaysWhyItCannotConnect(t *testing.T) {
 
 func TestWithoutASessionCallsFail(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "it opens no session")
 	harness.Alone(t, func() {
 		e := harness.Failure(t, work.AddRemote(t.Context(), 1, 2), mobula.InvalidArgument)
 		if !strings.Contains(e.Message, "Init") {

@@ -140,6 +140,9 @@ func TestSubprocessesOfWorkersEndWithThem(t *testing.T) {
 			}
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
+				if session {
+					harness.SkipIfPortable(t, "the node must find a process that has left its group")
+				}
 				harness.Alone(t, func() {
 					g := gate.New(t)
 					ctx, stop := harness.OpenUntil(t)

@@ -56,6 +56,7 @@ func up(t *testing.T) *cutproxy.Proxy {
 
 func TestRemoteDriver(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "it is a remote driver already")
 	harness.Alone(t, func() {
 		proxy := up(t)
 		address, files := "mobula://"+proxy.Address(), t.TempDir()

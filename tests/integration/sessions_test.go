@@ -42,6 +42,7 @@ func TestAProgramMayHaveSeveralSessions(t *testing.T) {
 
 func TestAnInitThatFailsLeavesNothing(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "it is about the node that Init starts")
 	harness.Alone(t, func() { // which looks for descriptors, processes and files
 		for name, option := range map[string]mobula.InitOption{
 			"settings that cannot be sent to the node": mobula.WithCPUs(math.NaN()),
@@ -158,6 +159,7 @@ func exits(ctx context.Context, _ string, _ io.Writer) error {
 
 func TestWhatWorkersPrintedIsSeenWhenTheDriverExits(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "it is about the node that Init starts")
 	p := harness.StartDriver(t, "exits", "")
 	p.Wait(t)
 	wait.Until(t, "the output of the worker", func() bool { return strings.Contains(p.Stderr(), "line 2") })
@@ -183,6 +185,7 @@ func printsTwice(ctx context.Context, address string, _ io.Writer) error {
 
 func TestTheNodePrintsWhatItsKilledDriverHadNotWritten(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "it is about the node that Init starts")
 	harness.Alone(t, func() {
 		g := gate.New(t)
 		d := harness.StartDriver(t, "prints twice", g.Address())

@@ -213,6 +213,7 @@ func TestAStreamGoesOnWhenItsProcessDied(t *testing.T) {
 
 func TestStreamsCrossBetweenNodes(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "the nodes of package cluster have no gateway")
 	harness.Alone(t, func() {
 		nodes, err := cluster.Start(t.Context(), cluster.Node{CPUs: 1},
 			cluster.Node{CPUs: 1, Resources: map[string]float64{"far": 2}})

@@ -52,6 +52,7 @@ func traced(ctx context.Context, input string, out io.Writer) error {
 // export because the standard variables tell them to.
 func TestOneTraceFollowsATaskThroughTheProcesses(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "a remote driver does not send its OTEL_ variables to workers")
 	for protocol, endpoint := range map[string]func(*otlp.Collector) string{
 		"grpc": (*otlp.Collector).Endpoint, "http/protobuf": (*otlp.Collector).HTTPEndpoint,
 	} {
@@ -185,6 +186,7 @@ func tracedApart(ctx context.Context, input string, out io.Writer) error {
 
 func TestATaskQueuesInItsTraceAtBothNodes(t *testing.T) {
 	t.Parallel()
+	harness.SkipIfRemote(t, "a remote driver does not send its OTEL_ variables to workers")
 	harness.Alone(t, func() {
 		collector := otlp.Start(t)
 		g := gate.New(t)

@@ -19,7 +19,7 @@ from types import ModuleType
 from typing import TYPE_CHECKING
 
 import pytest
-from support import launcher, nodes, tiers
+from support import launcher, needs, nodes, tiers
 
 if TYPE_CHECKING:
     from mobula.cluster_utils import Cluster
@@ -65,6 +65,7 @@ def pytest_configure(config: pytest.Config) -> None:
         "markers", "short_lease: waits until a node's lease expires, so its nodes get a lease of five seconds"
     )
     config.addinivalue_line("markers", "quick_cases(*ids): the other cases of this parametrized test are long")
+    needs.register(config)
     if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
         _configure_hypothesis()
 

@@ -11,8 +11,8 @@ export const TESTS = fileURLToPath(new URL("../../test/", import.meta.url));
 export const GO_PROGRAM = fileURLToPath(new URL("../actors", import.meta.url));
 
 /**
- * Starts a node whose workers find the functions of the tests. Under remote-suite.ts, the test becomes a remote driver
- * of that node.
+ * Starts a node whose workers find the functions of the tests. Under `make remote-test`, the test becomes a remote
+ * driver of that node.
  */
 export function testNode(options: InitOptions = {}): Promise<Cluster> {
   if (process.env.MOBULA_TEST_REMOTE) return remoteTestNode(options);

@@ -27,7 +27,7 @@ import {
 } from "./service.js";
 
 const LONG = process.env.MOBULA_PORTABLE
-  ? { skip: "the portable back end serves one machine" }
+  ? { skip: "not on the portable back end: it serves one machine" }
   : long("it starts a cluster, and drains or kills its nodes");
 const ROLES = ["third", "old", "new"];
 

@@ -157,6 +157,6 @@ func nodeOf(options []mobula.InitOption) (address string, cfg agent.Config) {
 func checkWasRemote(t *testing.T) {
 	t.Helper()
 	if remoteBuild && !wasRemote.Load() && !t.Skipped() {
-		t.Error("the test has opened no session with harness.Open: list it in testdata/not-remote.txt")
+		t.Error("the test has opened no session with harness.Open: call harness.SkipIfRemote at its top")
 	}
 }

@@ -178,6 +178,7 @@ def test_a_program_that_is_killed_leaves_nothing_behind(run) -> None:  # type: i
 
 
 @pytest.mark.long
+@pytest.mark.needs("local driver")
 def test_shutdown_waits_for_a_stalled_node_and_prints_the_last_lines(run) -> None:  # type: ignore[no-untyped-def]
     out, _ = run(
         """
@@ -203,6 +204,7 @@ def test_shutdown_waits_for_a_stalled_node_and_prints_the_last_lines(run) -> Non
 
 
 @needs_a_bare_interpreter
+@pytest.mark.needs("unpatched client")
 def test_import_is_light(run) -> None:  # type: ignore[no-untyped-def]
     out, _ = run(
         "import sys, mobula; print([m for m in ('numpy', 'asyncio', 'inspect', 'logging', 'json') if m in sys.modules])"

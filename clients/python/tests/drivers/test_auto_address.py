@@ -11,6 +11,8 @@ import pytest
 
 import mobula
 
+pytestmark = pytest.mark.needs("local driver")
+
 
 @pytest.fixture(scope="module", autouse=True)
 def state(binary: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:

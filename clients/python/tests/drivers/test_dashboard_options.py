@@ -14,6 +14,8 @@ from support.nodes import nodes
 
 import mobula
 
+pytestmark = pytest.mark.needs("local driver")
+
 
 def post(address: str, path: str, body: object, cookie: str = "") -> tuple[Any, str]:
     """Returns the response of the dashboard, and the cookie that it sets."""

@@ -182,6 +182,7 @@ except mobula.exceptions.WorkerStartError as e:
     ), error
 
 
+@pytest.mark.needs("local driver")
 def test_a_programs_own_node_has_the_version_of_its_binary(binary) -> None:
     program = """
 import subprocess, sys, mobula

@@ -6,6 +6,8 @@ import sys
 import pytest
 from support.nodes import nodes
 
+pytestmark = pytest.mark.needs("local driver")
+
 # The program reads the token as the node's user, and becomes another user only while it connects.
 PROGRAM = """
 import os, socket, sys, mobula

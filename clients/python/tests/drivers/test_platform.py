@@ -57,6 +57,7 @@ def test_a_block_is_backed_although_another_thread_has_backed_a_later_block() ->
 
 
 @pytest.mark.usefixtures("node")
+@pytest.mark.needs("local driver")
 def test_a_value_that_does_not_fit_releases_its_segment(monkeypatch: pytest.MonkeyPatch) -> None:
     mappings = []
     real = WritableSegment.back

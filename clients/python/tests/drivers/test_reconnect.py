@@ -26,6 +26,8 @@ from mobula import stubs
 from mobula._session.process import process
 from mobula.exceptions import ActorDiedError, NodeDiedError, RayError, TaskCancelledError
 
+pytestmark = pytest.mark.needs("unpatched client")
+
 BOTH = pytest.mark.parametrize("remote", [False, pytest.param(True, marks=pytest.mark.long)], ids=["local", "remote"])
 TOKEN = "a-token-that-all-nodes-of-this-test-accept"
 

@@ -21,6 +21,8 @@ import mobula
 from mobula.exceptions import ActorDiedError, ActorUnavailableError
 from mobula.util import state
 
+pytestmark = pytest.mark.needs("local driver")
+
 ROOT = Path(__file__).resolve().parents[4]
 WARNING = "its code differs"
 GUIDE = (ROOT / "docs" / "clusters" / "services.md").read_text()

@@ -1,4 +1,4 @@
-"""A driver that reaches its node only through the gateway. `make remote-test` runs the rest of the suite that way."""
+"""A driver that reaches its node only through the gateway. `make remote-test` runs other tests that way."""
 
 from __future__ import annotations
 
@@ -25,6 +25,8 @@ from mobula._session import opening
 from mobula._session.process import process
 from mobula._session.store import layout
 from mobula.exceptions import GetTimeoutError, RayError
+
+pytestmark = pytest.mark.needs("unpatched client")
 
 MIB = 1 << 20
 

@@ -12,6 +12,8 @@ from support.nodes import nodes
 
 import mobula
 
+pytestmark = pytest.mark.needs("local driver")
+
 NODE_ENV = {
     "AWS_REGION": "of the node",
     "HF_TOKEN": "of the node",

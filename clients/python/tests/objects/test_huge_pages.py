@@ -13,7 +13,10 @@ import pytest
 from mobula._session.store import PAGE, WritableSegment
 from mobula._session.store.memory import HAS_HUGE_PAGES, HUGE_PAGE, MADV_COLLAPSE, Mapping, libc, view_of
 
-pytestmark = pytest.mark.skipif(not HAS_HUGE_PAGES, reason="needs Linux with pages of 4 KiB")
+pytestmark = [
+    pytest.mark.skipif(not HAS_HUGE_PAGES, reason="needs Linux with pages of 4 KiB"),
+    pytest.mark.needs("memfd"),
+]
 
 LENGTH = 32 << 20
 

@@ -23,6 +23,8 @@ from mobula._wire.frames import ProtocolError
 from mobula._wire.hot import copy_memory
 from mobula.exceptions import OutOfDiskError
 
+pytestmark = pytest.mark.needs("memfd")
+
 INDEX_0 = b"\0\0\0\0"
 LENGTH = 64 << 20
 

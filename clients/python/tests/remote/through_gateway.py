@@ -1,11 +1,10 @@
-"""A pytest plug-in that runs the suite with remote drivers.
+"""A pytest plug-in that runs tests with remote drivers.
 
 `make remote-test` uses it, and redirect.py says how it works.
 """
 
 from __future__ import annotations
 
-import fnmatch
 import os
 import shutil
 import sys
@@ -15,7 +14,7 @@ from pathlib import Path
 
 import pytest
 import redirect
-from not_remote import NOT_REMOTE
+from support import needs
 
 from mobula._session.process import process
 
@@ -27,16 +26,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--network", default="", help="the command of a proxy that cuts and delays the connection, without its -target"
     )
-    parser.addoption(
-        "--not-remote",
-        action="store_true",
-        help="redirect nothing, and run only the tests that the remote run leaves out",
-    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if config.getoption("not_remote"):
-        return
     config.pluginmanager.register(_Counter())
     # Each process of a parallel run has its own record, in the folder of the main process.
     if hasattr(config, "workerinput"):
@@ -53,28 +45,8 @@ def pytest_configure(config: pytest.Config) -> None:
     redirect.install()
 
 
-def _is_listed(name: str) -> bool:
-    return any(
-        fnmatch.fnmatchcase(name, f"tests/{pattern}") for patterns in NOT_REMOTE.values() for pattern in patterns
-    )
-
-
-def _runs_in_ci(item: pytest.Item) -> bool:
-    """Reports whether it is one of the long tests that CI runs. The remote run leaves them out too."""
-    return any(mark.kwargs.get("ci") for mark in item.iter_markers("long"))
-
-
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    listed = {
-        item
-        for item in items
-        if _is_listed(item.nodeid.partition("::")[0]) or _is_listed(item.nodeid.partition("[")[0])
-    }
-    left_out = listed
-    if config.getoption("not_remote"):
-        left_out = {item for item in items if item not in listed and not _runs_in_ci(item)}
-    config.hook.pytest_deselected(items=list(left_out))
-    items[:] = [item for item in items if item not in left_out]
+    needs.deselect(config, items, lacking={"local driver", "unpatched client"})
 
 
 class _Counter:

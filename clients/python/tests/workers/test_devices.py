@@ -83,6 +83,7 @@ def test_a_worker_exits_after_a_task_with_a_gpu() -> None:
     eventually(lambda: not os.path.exists(f"{PROC}/{first}"))
 
 
+@pytest.mark.needs("zygote")
 def test_each_set_of_devices_has_one_zygote() -> None:
     @mobula.remote(num_cpus=0, num_gpus=0.5)
     class Holder:

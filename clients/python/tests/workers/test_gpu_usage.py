@@ -13,6 +13,8 @@ from support.eventually import eventually
 
 import mobula
 
+pytestmark = pytest.mark.needs("memory usage")
+
 SCRIPT = Path(__file__).parents[4] / "cmd" / "mobula" / "testdata" / "nvidia-smi"
 
 

@@ -10,6 +10,8 @@ from support.submissions import is_gone
 import mobula
 from mobula.util import state
 
+pytestmark = pytest.mark.needs("process tracking")
+
 ECHO = """
 import pathlib, sys, time
 request = pathlib.Path(sys.argv[1])

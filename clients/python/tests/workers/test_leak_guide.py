@@ -3,6 +3,8 @@
 import pytest
 from support import guide
 
+pytestmark = pytest.mark.needs("memory usage")
+
 
 @pytest.mark.long(ci=True)
 def test_guide_can_be_followed(binary: str) -> None:

@@ -8,6 +8,7 @@ from support.large_packages import run
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="workers are forked on Linux only")
 
 
+@pytest.mark.needs("zygote")
 def test_preloaded_packages_have_their_settings_threads_and_generators(binary, tmp_path):
     script = """
 import os, sys, large, mobula

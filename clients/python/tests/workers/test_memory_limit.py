@@ -19,6 +19,8 @@ import mobula
 from mobula.exceptions import ActorUnavailableError, OutOfMemoryError
 from mobula.util import ActorPool, state
 
+pytestmark = pytest.mark.needs("memory usage")
+
 MIB = 1 << 20
 LIMIT = 256 * MIB
 

@@ -11,6 +11,8 @@ import pytest
 import mobula
 from mobula.exceptions import OutOfMemoryError
 
+pytestmark = pytest.mark.needs("memory usage")
+
 
 @pytest.fixture(scope="module")
 def node(binary: str) -> Iterator[None]:

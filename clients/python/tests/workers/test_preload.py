@@ -11,7 +11,10 @@ import pytest
 
 from mobula._worker import preload
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="workers are forked on Linux only")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="workers are forked on Linux only"),
+    pytest.mark.needs("zygote"),
+]
 
 PACKAGES = {
     "good": "",

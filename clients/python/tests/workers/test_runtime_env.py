@@ -522,6 +522,7 @@ def test_unknown_fields_do_nothing() -> None:
 
 
 @pytest.mark.usefixtures("node")
+@pytest.mark.needs("zygote")
 def test_workers_can_be_started_anew() -> None:
     @mobula.remote
     def parent() -> str:

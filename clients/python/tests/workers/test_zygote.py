@@ -17,7 +17,10 @@ import pytest
 
 from mobula import _zygote
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="workers are forked on Linux only")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="workers are forked on Linux only"),
+    pytest.mark.needs("zygote"),
+]
 
 POOL = "0" * 16
 
