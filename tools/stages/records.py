@@ -35,9 +35,8 @@ def changed_setting() -> str | None:
     """Returns a variable such as SEEDS that is set, and that changes what a stage does."""
     # make exports the variables of its command line, so the environment has them too.
     makefiles = "".join(file.read_text() for file in (Path("Makefile"), *Path("tools/make").glob("*.mk")))
-    return min(
-        (os.environ.keys() & {*_SETTING.findall(makefiles), *_SETTINGS_OF_TOOLS}) - _HARMLESS_SETTINGS, default=None
-    )
+    settings = {*_SETTING.findall(makefiles), *_SETTINGS_OF_TOOLS} - _HARMLESS_SETTINGS
+    return min(filter(os.environ.get, settings), default=None)
 
 
 def key(plan: Plan, stage: Stage) -> str:

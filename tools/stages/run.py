@@ -199,7 +199,8 @@ def main() -> int:
         return 0
 
     stages = list(reasons)
-    if setting := records.changed_setting():
+    setting = records.changed_setting()
+    if setting and any(stage.kind in FOR_A_CHANGE for stage in stages):
         _say(f"### no result is stored or reused, because {setting} is set")
     allowed_skips = reports.allowed_skips(Path(".ci/allowed-skips.toml"))
     # CI runs every quick test, whatever has passed before.
