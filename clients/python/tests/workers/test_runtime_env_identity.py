@@ -21,6 +21,7 @@ from support.submissions import client_of, output_of
 
 import mobula
 from mobula._runtime_env import answers, venv
+from mobula._runtime_env.prepare import prepare
 from mobula.util.state import list_tasks
 
 
@@ -39,6 +40,23 @@ def test_an_upgrade_of_an_inherited_package_changes_the_name(tmp_path: Path, mon
     before = name_of("shopkit==1.0")
     (tmp_path / "shopkit-1.0.dist-info").rename(tmp_path / "shopkit-2.0.dist-info")
     assert name_of("shopkit==1.0") != before
+
+
+@pytest.mark.parametrize("field", ["working_dir", "py_modules"])
+def test_the_workers_of_a_submission_use_the_environment_of_its_entrypoint(
+    field: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for owner in ("supervisor", "node"):  # Each has its own copy of the snapshot.
+        (tmp_path / owner / "snapshot/project.egg-info").mkdir(parents=True)
+    monkeypatch.setattr(venv, "build_once", lambda name, build: str(tmp_path / name))
+    uri = f"file://{tmp_path}/node/snapshot"
+    env = {"pip": {"packages": ["shopkit"]}, field: uri if field == "working_dir" else [uri]}
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    of_entrypoint = prepare(env).command
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "supervisor/snapshot"))
+    assert prepare(env).command != of_entrypoint  # Outside a submission, the packages on PYTHONPATH count.
+    monkeypatch.setenv("MOBULA_SUBMISSION_UID", "1")
+    assert prepare(env).command == of_entrypoint
 
 
 def test_variables_that_choose_packages_change_the_name() -> None:
