@@ -34,7 +34,7 @@ func (dn *Drainer) StopRepeating() { dn.progress.announced = math.MaxInt64 }
 
 // MarkMoved records that a driver was told to move, and has done so.
 func MarkMoved(driver *kernel.Session) {
-	reconnectionOf(driver).move = driverMove{told: mobulav1.Notice_DRAIN_MOVE, left: true}
+	reconnectionOf(driver).move = driverMove{possible: true, told: mobulav1.Notice_DRAIN_MOVE, left: true}
 }
 
 // ValueBlockers describes the values that a drain would wait for.

@@ -94,3 +94,22 @@ func TestADriverMovesAlthoughItKeepsTheCodeOfARefusedTemplate(t *testing.T) {
 		})
 	})
 }
+
+func TestADrainAsksAnotherJobThatHoldsARefOfAMovedDriverToCollect(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := nodetest.OpenWithCluster(t)
+		d, holder, stranger := w.Driver(func(h *mobulav1.Hello) { h.Reconnects = true }), w.Driver(), w.Driver()
+		x := d.Put(objects.EmptyValue().Encoded)
+		w.AwaitObjects(1)
+		w.Locked(func(n *nodetest.Node) { n.Dir.Lookup(x).SharedAcrossJobs = true })
+		holder.Hold(x)
+		synctest.Wait()
+		w.Locked(func(n *nodetest.Node) {
+			execution.MarkMoved(kernel.JobOf(n.Dir.Lookup(x)).Driver)
+			n.Execution.ReconnectNotifier.Check()
+		})
+		nodetest.Expect[*mobulav1.Collect](holder)
+		stranger.Silence()
+	})
+}
