@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import fnmatch
 import functools
 import re
 import tomllib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
 
 _TEST = re.compile(r"_test\.go$|/(test|testdata|nodetest)/")
@@ -26,7 +26,12 @@ class Component:
 
 def matches(path: str, patterns: Iterable[str]) -> bool:
     """Reports whether a file is one of the patterns, or is below one. A pattern may name a test in its file."""
-    return any(path.startswith(f"{pattern}/") or fnmatchcase(path, pattern.partition("::")[0]) for pattern in patterns)
+    return any(_expression(pattern).match(path) for pattern in patterns)
+
+
+@functools.cache
+def _expression(pattern: str) -> re.Pattern[str]:
+    return re.compile(f"{re.escape(pattern)}/|{fnmatch.translate(pattern.partition('::')[0])}")
 
 
 class Components(dict[str, Component]):
