@@ -1,5 +1,31 @@
 ##@ Tests with other software
 
+# The stages that use these pins run when this file changes.
+
+.bin/azurite.built:
+	@tools/cached.sh azurite '' 'npm install --prefix "$$PREFIX/.env" --ignore-scripts --no-audit --no-fund --loglevel=error azurite@3.35.0; \
+	  ln -s .env/node_modules/.bin/azurite-blob "$$PREFIX"'
+
+.bin/fake-gcs-server.built:
+	@$(FAST_GO) tools/cached.sh fake-gcs-server '' \
+	  'CGO_ENABLED=0 GOBIN="$$PREFIX" go install -trimpath -ldflags="-s -w" github.com/fsouza/fake-gcs-server@v1.56.1'
+
+# Data is tested against these database servers.
+.bin/mysqld.built:
+	@$(call conda-program,mysqld,mysql-server=9)
+
+.bin/initdb.built:
+	@$(call conda-program,initdb,postgresql=18)
+
+# Delve refuses programs of a later Go version than its own.
+.bin/dlv.built:
+	@$(call conda-program,dlv,delve=1.26)
+
+# aiobotocore needs python-dateutil 2.
+.venv-storage/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call python-environment,tools/python-pins.sh test | grep -v '^python-dateutil==', \
+	  aiobotocore==3.11.0 botocore==1.44.23 fsspec==2026.9.0 s3fs==2026.9.0)
+
 node-test-%: python typescript go-actors ## Run the quick tests of the TypeScript client on conda-forge's Node.js %. It needs micromamba.
 	@tools/cached.sh node-$* '' 'micromamba create --quiet --yes --prefix "$$PREFIX/node-$*" --channel conda-forge nodejs=$*'
 	@export PATH="$(CURDIR)/.bin/node-$*/bin:$$PATH"; echo "==> node --test: $$(node --version)"; \

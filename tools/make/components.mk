@@ -19,7 +19,7 @@ run-tests = $(MAKE) --keep-going MARKS='$(2)' $(if $(GO_PATHS),$(1) PKG='$(GO_PA
 	@$(call run-tests,long-race-test,long) TEST_JOBS=$$((($(TEST_JOBS) + 1) / 2))
 
 %-guides: ## Run the examples in the guides of a component.
-	@$(call run-tests,go-test,)
+	@$(LONG) $(call run-tests,go-test,)
 
 .PHONY: typescript-guides
 typescript-guides: npm-test

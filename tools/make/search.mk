@@ -13,7 +13,8 @@ search: ## Divide MINUTES=60 among all searches, or among those of STAGES='searc
 	@searches=$$($(PYTHON) tools/stages/run.py --list $(or $(STAGES),search) | wc -l); \
 	SHARE=$$((60 * $(SEARCH_MINUTES) / searches)) $(PYTHON) tools/stages/run.py $(or $(STAGES),search)
 
-# These are the arguments of make for one round of each search. A lasting load has only one round.
+# These are the arguments of make for one round of each search. A lasting load has only one round, and that of churn
+# needs 15 minutes to show whether the cluster stays level.
 ROUND_simulation = simulation SEED=$$seed SEEDS=50
 ROUND_cluster = cluster-simulation SEED=$$seed SEEDS=2000 PROCESSES=2
 ROUND_durable = cluster-simulation SEED=$$(($(FIRST_DURABLE_SEED) + seed)) SEEDS=2000 PROCESSES=2
@@ -27,7 +28,7 @@ ROUND_hosts = hosts-programs SEED=$$seed SEEDS=5
 ROUND_workers = forked-workers-test SEED=$$seed
 ROUND_jobs = many-jobs
 ROUND_soak = soak-test
-ROUND_churn = churn-test SHARE=$(SHARE)
+ROUND_churn = churn-test SHARE=$$(($(SHARE) > 900 ? $(SHARE) : 900))
 ROUND_serve = serve-load-test SHARE=$(SHARE)
 ROUND_service = service-load-test SHARE=$(SHARE)
 

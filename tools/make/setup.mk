@@ -46,25 +46,6 @@ conda-program = tools/cached.sh $(1) '' \
 .bin/pixi.built:
 	@if command -v micromamba >/dev/null; then $(call conda-program,pixi,pixi); fi
 
-.bin/azurite.built:
-	@tools/cached.sh azurite '' 'npm install --prefix "$$PREFIX/.env" --ignore-scripts --no-audit --no-fund --loglevel=error azurite@3.35.0; \
-	  ln -s .env/node_modules/.bin/azurite-blob "$$PREFIX"'
-
-.bin/fake-gcs-server.built:
-	@$(FAST_GO) tools/cached.sh fake-gcs-server '' \
-	  'CGO_ENABLED=0 GOBIN="$$PREFIX" go install -trimpath -ldflags="-s -w" github.com/fsouza/fake-gcs-server@v1.56.1'
-
-# Data is tested against these database servers.
-.bin/mysqld.built:
-	@$(call conda-program,mysqld,mysql-server=9)
-
-.bin/initdb.built:
-	@$(call conda-program,initdb,postgresql=18)
-
-# Delve refuses programs of a later Go version than its own.
-.bin/dlv.built:
-	@$(call conda-program,dlv,delve=1.26)
-
 # Helm takes minutes to compile, so it is built only on a machine that has neither Helm nor micromamba.
 .bin/helm.built:
 	@if command -v micromamba >/dev/null; then $(call conda-program,helm,kubernetes-helm); \
@@ -138,11 +119,6 @@ locked-environment = $(call python-environment,tools/python-pins.sh $(1),--no-de
 # test-pins prints the pins of the group test whose names match the regular expression $(1).
 test-pins = tools/python-pins.sh test | grep -E '^($(1))=='
 
-# aiobotocore needs python-dateutil 2.
-.venv-storage/dependencies: $(PYTHON_LOCK) | .bin/uv.built
-	$(call python-environment,tools/python-pins.sh test | grep -v '^python-dateutil==', \
-	  aiobotocore==3.11.0 botocore==1.44.23 fsspec==2026.9.0 s3fs==2026.9.0)
-
 # The drivers of databases and the libraries of table formats take 500 MB, which only two slow stages need.
 .venv-sources/dependencies: clients/python/tests/compat/libraries/sources/requirements.txt $(PYTHON_LOCK) | .bin/uv.built
 	$(call python-environment,tools/python-pins.sh test,-r $<)
@@ -153,7 +129,7 @@ test-pins = tools/python-pins.sh test | grep -E '^($(1))=='
 	$(call python-environment,$(call test-pins,cloudpickle|editables|hatchling|protobuf|psutil|pytest.*), \
 	  torch==$* numpy==1.26.4)
 
-.venv-ray-tests/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+.venv-ray-tests/dependencies: clients/python/tests/compat/ray-version.txt $(PYTHON_LOCK) | .bin/uv.built
 	$(call python-environment,$(call test-pins,hypothesis|joblib|numpy|pandas|pip|psutil|pyarrow|pytest.*), \
 	  'ray[default]==$(RAY_VERSION)' 'ray[serve]')
 

@@ -100,7 +100,7 @@ install-test: python ## Run the basic conformance tests against the wheel in a p
 
 .PHONY: conda-test
 conda-test: python ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
-	@tools/conda-test.sh smoke 3.14 $(PYTEST) tests/drivers/test_first_program.py tests/crosslanguage/test_lazy_annotations.py tests/session/test_locks.py tests/workers/test_zygote.py
+	@tools/conda-test.sh smoke 3.14 $(PYTEST) $(PYTHON_PATHS)
 
 .PHONY: portable-build
 portable-build:

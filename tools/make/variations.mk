@@ -3,18 +3,11 @@
 # A variation runs the folders or files that test what it replaces. If a test there needs something that the variation
 # lacks, the test says so: with the mark `needs` in Python, and with harness.SkipIfRemote or SkipIfPortable in Go.
 
-# The Python tests of each part, besides tests/conformance, which every variation runs.
+# .ci/stages.toml has the Python tests of the other variations.
 CONNECTION_TESTS := tests/drivers $(patsubst %,tests/session/test_%.py,deferred_output descriptors flusher injected_interrupts) \
   $(patsubst %,tests/objects/test_%.py,kept_arguments large_values spilling)
-BACK_END_TESTS := tests/workers tests/objects
-EXTENSION_TESTS := tests/session tests/objects/test_msgpack.py tests/calls/test_actor_calls.py
-# Pickling, tracebacks, interrupts, lazy annotations and the C extension depend on the interpreter.
-INTERPRETER_TESTS := $(patsubst %,tests/objects/test_%.py,class_pickles moved_modules values) \
-  $(patsubst %,tests/calls/test_%.py,errors error_classes large_exceptions) tests/drivers/test_first_program.py \
-  tests/calls/test_discarded_interrupts.py tests/interactive/test_interactive_interrupts.py \
-  tests/crosslanguage/test_lazy_annotations.py $(EXTENSION_TESTS)
 # These TypeScript tests get their session from testNode, which can make them remote drivers.
-TYPESCRIPT_CONNECTION_TESTS := actors application calls large options overflow setup streams templates thrown tracing values workers
+TYPESCRIPT_CONNECTION_TESTS := actors application calls large lost-wakeup options overflow setup streams templates thrown tracing values workers
 
 .PHONY: remote-test
 remote-test: remote-test-python remote-test-go remote-test-typescript ## Run tests of all three languages with remote drivers.
@@ -55,7 +48,7 @@ remote-test-typescript: python typescript go-actors cutproxy ## Run TypeScript's
 
 .PHONY: pure-python-test
 pure-python-test: python typescript ## Run Python's tests of conformance and of the inner loops without the C extension.
-	@$(call pytest-in,.venv,$(NODE_OFFLINE) MOBULA_PURE_PYTHON=1) $(PARALLEL) tests/conformance $(EXTENSION_TESTS)
+	@$(call pytest-in,.venv,$(NODE_OFFLINE) MOBULA_PURE_PYTHON=1) $(PARALLEL) $(PYTHON_PATHS)
 
 .PHONY: portable-test
 portable-test: $(addprefix portable-test-,python libraries go typescript) macos-check ## Run tests of all three languages on the back end for macOS, without Linux's own features.
@@ -67,7 +60,7 @@ portable-pytest = $(call pytest-in,$(1),$(NODE_OFFLINE) PYTHONPATH="$(PORTABLE_P
 
 .PHONY: portable-test-python
 portable-test-python: python typescript portable-build ## Run Python's tests of conformance, workers and objects in that way.
-	@$(call portable-pytest,.venv) tests/conformance $(BACK_END_TESTS)
+	@$(call portable-pytest,.venv) $(PYTHON_PATHS)
 
 .PHONY: portable-test-libraries
 portable-test-libraries: python .venv-libraries/built portable-build ## Do the same for some tests of each library.
@@ -81,15 +74,15 @@ portable-test-go: $(GO_TEST_NEEDS) portable-build ## Do the same for Go's tests 
 .PHONY: portable-test-typescript
 portable-test-typescript: python typescript portable-build ## Do the same for TypeScript.
 	@go build -tags portable -ldflags='-s -w' -o clients/typescript/build/actors ./examples/actors
-	@$(NODE_TEST) $(NODE_OFFLINE) $(WITHOUT_LINUX) npm --prefix clients/typescript run --silent test
+	@$(LONG) $(NODE_TEST) $(NODE_OFFLINE) $(WITHOUT_LINUX) npm --prefix clients/typescript run --silent test
 
 conda-suite-%: python typescript ## Test conda-forge's Python %. 3.11 and 3.15 run the whole suite, and the others run the tests of conformance and of the interpreter.
 	@$(FAST_LINK) tools/conda-test.sh suite $* $(PYTEST) $(PARALLEL) \
-	  $(if $(filter $*,3.11 3.15),-m '' $(PYTHON_PATHS),tests/conformance $(INTERPRETER_TESTS))
+	  $(if $(filter $*,3.11 3.15),-m '') $(PYTHON_PATHS)
 
 .PHONY: debian-python-test
 debian-python-test: python typescript .venv-debian/built ## Run the tests of conformance and of the interpreter on Debian's Python, which the image has. It needs Debian.
-	@$(call pytest-in,.venv-debian,$(NODE_OFFLINE)) $(PARALLEL) tests/conformance $(INTERPRETER_TESTS)
+	@$(call pytest-in,.venv-debian,$(NODE_OFFLINE)) $(PARALLEL) $(PYTHON_PATHS)
 
 .PHONY: sanitizer-test
 sanitizer-test: python ## Run the tests of the C extension under AddressSanitizer. It needs gcc.

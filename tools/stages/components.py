@@ -22,6 +22,7 @@ class Component:
     guides: Sequence[str] = ()
     uses: Sequence[str] = ()
     needs: Sequence[str] = ()
+    also: Sequence[str] = ()
 
 
 def matches(path: str, patterns: Iterable[str]) -> bool:

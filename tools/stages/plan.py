@@ -49,7 +49,7 @@ class Stage:
     of: tuple[str, ...]
     tests: tuple[str, ...]
     reads: tuple[str, ...]
-    needs: tuple[str, ...]
+    also: tuple[str, ...]
     ci: bool
     minutes: float
     queue: Queue
@@ -73,6 +73,7 @@ class Plan:
             for names, settings in table.items():
                 for name in names.split():
                     self._add(name, Kind(kind), **settings)
+        self._guides = {name: self._guides_that_its_tests_read(stage) for name, stage in self.stages.items()}
 
     def _add(
         self,
@@ -82,6 +83,7 @@ class Plan:
         tests: Sequence[str] | None = None,
         reads: Sequence[str] = (),
         needs: Sequence[str] = (),
+        also: Sequence[str] = (),
         ci: bool = False,
         minutes: float = 0,
         queue: str = Queue.SUITES,
@@ -93,7 +95,10 @@ class Plan:
         if tests is None:
             tests = self.components[of[0]].tests if of else ()
         needs = ["build", *needs, *(needed for own in of for needed in self.components[own].needs)]
-        self.stages[name] = Stage(name, kind, (*of,), (*tests,), (*reads,), (*needs,), ci, minutes, Queue(queue))
+        also = [*also, *(path for own in of for path in self.components[own].also)]
+        if kind == Kind.GUIDES:
+            reads = [*reads, *(guide for own in of for guide in self.components[own].guides)]
+        self.stages[name] = Stage(name, kind, (*of,), (*tests,), (*reads,), (*also,), ci, minutes, Queue(queue))
         self._depends[name] = self.components.with_used([*of, *needs])
 
     def select(self, names: Sequence[str]) -> list[Stage]:
@@ -119,25 +124,28 @@ class Plan:
 
     def is_input(self, stage: Stage, path: str) -> bool:
         """Reports whether a file can change the result of a stage."""
-        return (
-            matches(path, stage.tests + stage.reads)
-            or self._is_guide(stage, path)
-            or not self.components.owners(path).isdisjoint(self._depends[stage.name])
-        )
+        if matches(path, stage.tests + stage.reads + stage.also + self._guides[stage.name]):
+            return True
+        return not self.components.owners(path).isdisjoint(self._depends[stage.name])
 
     def runs_after(self, stage: Stage, path: str) -> bool:
         """Reports whether a change of a file asks for a stage. A release runs it after a change of any input."""
         if stage.kind not in FOR_A_CHANGE or matches(path, stage.reads):
             return True
         if stage.kind == Kind.GUIDES:
-            return self._is_guide(stage, path)
+            return False
         if matches(path, stage.tests):
             return stage.kind != Kind.COMPAT or "/compat/" in path
         tested = {Kind.QUICK: self._depends[stage.name], Kind.LONG: stage.of}.get(stage.kind, ())
         return not self.components.owners(path).isdisjoint(tested)
 
-    def _is_guide(self, stage: Stage, path: str) -> bool:
-        return any(matches(path, self.components[name].guides) for name in stage.of)
+    def _guides_that_its_tests_read(self, stage: Stage) -> tuple[str, ...]:
+        return tuple(
+            guide
+            for other in self.select([Kind.GUIDES])
+            if any(test in stage.tests or matches(test, stage.tests) for test in other.tests)
+            for guide in other.reads
+        )
 
 
 if __name__ == "__main__":

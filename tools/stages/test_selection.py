@@ -122,7 +122,7 @@ def test_every_quick_test_of_a_long_stage_has_a_quick_stage():
 
 
 def test_every_path_of_the_rules_exists():
-    patterns = {pattern for stage in PLAN.stages.values() for pattern in stage.tests + stage.reads}
+    patterns = {pattern for stage in PLAN.stages.values() for pattern in stage.tests + stage.reads + stage.also}
     patterns.update(*((*each.source, *each.tests, *each.guides) for each in PLAN.components.values()))
     assert [pattern for pattern in patterns if not any(matches(path, [pattern]) for path in FILES)] == []
 
@@ -155,6 +155,39 @@ def test_the_stage_of_a_go_package_depends_on_all_that_its_tests_import():
         if not PLAN.is_input(stage, f"{used}/file.go")
     }
     assert not missing, "\n".join(f"{name} does not depend on {used}" for name, used in sorted(missing))
+
+
+def test_the_stage_of_a_python_test_depends_on_the_libraries_that_it_imports():
+    statement = re.compile(r"^\s*(?:from|import) (?:mobula|ray)(?:\.ray)?(?:\.(\w+)| import ([\w, ]+))", re.MULTILINE)
+    imports = {
+        path: {"air", "data", "rl", "serve", "train", "tune"}
+        & set(re.findall(r"\w+", str(statement.findall((ROOT / path).read_text()))))
+        for path in TEST_FILES
+        if path.startswith("clients/python/") and "/conformance/" not in path
+    }
+    assert imports["clients/python/tests/libraries/tune/test_tune_checkpoints.py"] >= {"train", "tune"}
+    missing = {
+        f"{stage.name} does not depend on {library}"
+        for stage in PLAN.select(["change"])
+        for path in imports
+        if matches(path, stage.tests)
+        for library in imports[path]
+        if not PLAN.is_input(stage, f"clients/python/src/mobula/{library}/__init__.py")
+    }
+    assert not missing, "\n".join(sorted(missing))
+
+
+def test_a_change_of_a_page_runs_the_tests_that_it_names():
+    missing = set()
+    for page in (path for path in FILES if path == "README.md" or re.fullmatch(r"docs/(?!internals|adr).*\.md", path)):
+        text = (ROOT / page).read_text()
+        tests = set(re.findall(r"^<!-- tested: (\S+)", text, re.MULTILINE))
+        if re.search(r"^<!-- run|^```go$", text, re.MULTILINE):
+            tests.add("tests/docs/docs_test.go")
+        # manual-test has the folder of that test, but leaves out the examples.
+        run = [path for name in chosen(page) - {"manual-test"} for path in PLAN.stages[name].tests]
+        missing |= {f"{page} does not run {test}" for test in tests if not matches(test, run)}
+    assert not missing, "\n".join(sorted(missing))
 
 
 def test_a_change_of_a_library_runs_no_stage_of_unrelated_software():

@@ -1,6 +1,6 @@
 """The mark ``needs``, which says what a test needs and some variation of the suite lacks.
 
-tools/make/variations.mk says which folders each variation runs. Only the tests in those folders have the mark. The
+.ci/stages.toml says which folders each variation runs. Only the tests in those folders have the mark. The
 plug-in of a variation calls ``deselect`` with the names that the variation lacks.
 """
 
