@@ -16,15 +16,12 @@ import (
 
 	"github.com/mobula-dev/mobula/codegen/model"
 	"github.com/mobula-dev/mobula/tests/framework/long"
+	"github.com/mobula-dev/mobula/tests/framework/usermodule"
 )
 
 // golden extracts the golden archives into a module and returns its directory.
 func golden(t *testing.T) string {
 	t.Helper()
-	root, err := filepath.Abs("../..")
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := t.TempDir()
 	write := func(path string, content []byte) {
 		t.Helper()
@@ -43,10 +40,7 @@ func golden(t *testing.T) string {
 		}
 		return b
 	}
-	_, requirements, _ := strings.Cut(string(read(filepath.Join(root, "go.mod"))), "\n")
-	write(filepath.Join(dir, "go.mod"), []byte("module example.com/golden\n"+requirements+
-		"\nrequire github.com/mobula-dev/mobula v0.0.0\n\nreplace github.com/mobula-dev/mobula => "+root+"\n"))
-	write(filepath.Join(dir, "go.sum"), read(filepath.Join(root, "go.sum")))
+	usermodule.Write(t, dir, "example.com/golden")
 	paths, err := filepath.Glob("../testdata/golden/*.txtar")
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("no golden files: %v", err)

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"golang.org/x/tools/txtar"
+
+	"github.com/mobula-dev/mobula/tests/framework/usermodule"
 )
 
 var (
@@ -61,30 +63,18 @@ func TestTheDeclaredTypeArrives(t *testing.T) {
 func writeModule(t *testing.T, archive string, more map[string]string) (dir string, env []string, python string) {
 	t.Helper()
 	dir, env, python = setUp(t)
-	root := filepath.Dir(filepath.Dir(filepath.Dir(python)))
 	dir = filepath.Join(dir, archive)
 	env = append(env, "PYTHONPATH="+dir, "MOBULA_GO_PROGRAM="+filepath.Join(dir, "program"))
-	read := func(path string) string {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(data)
-	}
-	_, requirements, _ := strings.Cut(read(filepath.Join(root, "go.mod")), "\n")
-	files := map[string]string{
-		"go.mod": "module example.com/gomod\n" + requirements +
-			"\nrequire github.com/mobula-dev/mobula v0.0.0\nreplace github.com/mobula-dev/mobula => " + root + "\n",
-		"go.sum": read(filepath.Join(root, "go.sum")),
-	}
-	for _, f := range txtar.Parse([]byte(read("testdata/" + archive + ".txtar"))).Files {
-		files[f.Name] = string(f.Data) + more[f.Name]
+	files, err := txtar.ParseFile("testdata/" + archive + ".txtar")
+	if err != nil {
+		t.Fatal(err)
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+	usermodule.Write(t, dir, "example.com/gomod")
+	for _, f := range files.Files {
+		if err := os.WriteFile(filepath.Join(dir, f.Name), []byte(string(f.Data)+more[f.Name]), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

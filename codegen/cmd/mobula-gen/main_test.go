@@ -15,6 +15,7 @@ import (
 
 	"github.com/mobula-dev/mobula/codegen/parse"
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/usermodule"
 )
 
 func TestMain(m *testing.M) { os.Exit(fixture.Isolated(m.Run)) }
@@ -31,15 +32,7 @@ const goldenDir = "../../testdata"
 func newModule(t *testing.T, name string) string {
 	t.Helper()
 	dir := t.TempDir()
-	root, err := filepath.Abs(repository)
-	if err != nil {
-		t.Fatal(err)
-	}
-	mod := readFile(t, filepath.Join(root, "go.mod"))
-	_, rest, _ := strings.Cut(mod, "\n")
-	writeFile(t, filepath.Join(dir, "go.mod"), "module "+name+"\n"+rest+
-		"\nrequire github.com/mobula-dev/mobula v0.0.0\n\nreplace github.com/mobula-dev/mobula => "+root+"\n")
-	writeFile(t, filepath.Join(dir, "go.sum"), readFile(t, filepath.Join(root, "go.sum")))
+	usermodule.Write(t, dir, name)
 	return dir
 }
 

@@ -19,12 +19,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/mobula-dev/mobula/tests/framework/usermodule"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
 const (
 	// Path is the import path of Mobula's module.
-	Path = "github.com/mobula-dev/mobula"
+	Path = usermodule.Mobula
 	// limit is how long one command may take: a cold build, on a slow machine that is busy; less than go test gives the
 	// package in `make test`.
 	limit = 6 * time.Minute
@@ -47,24 +48,7 @@ type Module struct {
 func New(t testing.TB) *Module {
 	t.Helper()
 	m := Empty(t)
-	mod, err := os.ReadFile(filepath.Join(m.Repository, "go.mod"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// All that the repository requires, in its versions: what "go get" chooses, too. "go get" itself would want to see
-	// the go.mod of modules that no build needs, which a machine that has only built Mobula does not have.
-	const modLine = "module " + Path + "\n"
-	if !bytes.HasPrefix(mod, []byte(modLine)) {
-		t.Fatalf("go.mod does not begin with %q", modLine)
-	}
-	m.Write(t, "go.mod", fmt.Sprintf("module example.com/app\n\nrequire %[1]s v0.0.0\n\nreplace %[1]s => %[2]s\n\n"+
-		"tool %[1]s/codegen/cmd/mobula-gen\n%[3]s",
-		Path, m.Repository, mod[len(modLine):]))
-	sum, err := os.ReadFile(filepath.Join(m.Repository, "go.sum"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.Write(t, "go.sum", string(sum))
+	usermodule.Write(t, m.Dir, "example.com/app")
 	return m
 }
 
@@ -82,7 +66,7 @@ func Empty(t testing.TB) *Module {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &Module{Dir: dir, Repository: repository(t), tmp: tmp}
+	m := &Module{Dir: dir, Repository: usermodule.Repository(t), tmp: tmp}
 	m.env = environment(tmp)
 	t.Cleanup(func() { m.close(t) })
 	return m
@@ -99,25 +83,6 @@ func environment(tmp string) []string {
 	flags := "GOFLAGS=" + os.Getenv("GOFLAGS") + " -ldflags=-w"
 	return append(env, flags, "GOWORK=off", "GOPROXY=off", "GOTOOLCHAIN=local", "TMPDIR="+tmp,
 		"XDG_RUNTIME_DIR="+tmp)
-}
-
-// repository finds the root of the repository above the test's folder.
-func repository(t testing.TB) string {
-	t.Helper()
-	dir, err := os.Getwd()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir
-		}
-		parent := filepath.Dir(dir)
-		if parent == dir {
-			t.Fatal("there is no go.mod above the test's folder")
-		}
-		dir = parent
-	}
 }
 
 // close checks what is left, and removes it.
