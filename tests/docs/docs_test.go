@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
+	"github.com/mobula-dev/mobula/tests/framework/usermodule"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 
@@ -110,6 +111,9 @@ func (p *play) block(t *testing.T, b block) error {
 // script runs a script in the document's module, with the mobula binary in its path if it wants that.
 func (p *play) script(t *testing.T, text string) error {
 	t.Helper()
+	if strings.Contains(text, "go vet ") {
+		usermodule.VetClient(t)
+	}
 	var variables []string
 	if regexp.MustCompile(`(?m)^\s*mobula `).MatchString(text) {
 		if p.bin == "" {

@@ -73,6 +73,7 @@ func writeModule(t *testing.T, archive string, more map[string]string) (dir stri
 		t.Fatal(err)
 	}
 	usermodule.Write(t, dir, "example.com/gomod")
+	usermodule.CompileClient(t)
 	for _, f := range files.Files {
 		if err := os.WriteFile(filepath.Join(dir, f.Name), []byte(string(f.Data)+more[f.Name]), 0o600); err != nil {
 			t.Fatal(err)

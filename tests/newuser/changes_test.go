@@ -249,7 +249,7 @@ func TestGenerateFollowsWhatIsRemoved(t *testing.T) {
 			}
 			m.Go(t, "generate", "./...")
 			m.Go(t, "tool", "mobula-gen", "check", "./...")
-			m.Go(t, "vet", "./...")
+			m.Vet(t)
 			m.Go(t, "generate", "./...") // removes what had to stay for the first
 			const want = "actor/mobula_gen.go actor/zz_mobula_main_gen_test.go name/mobula_gen.go " +
 				"name/zz_mobula_main_gen_test.go " +

@@ -18,6 +18,7 @@ import (
 
 	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/framework/long"
+	"github.com/mobula-dev/mobula/tests/framework/usermodule"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 
@@ -48,7 +49,7 @@ func TestModuleOfANewcomerWorksWithTheGoCommandAlone(t *testing.T) {
 		do   func(t *testing.T, m *module.Module)
 	}{
 		{"go generate writes stubs, and the same again", generate},
-		{"go vet finds nothing", func(t *testing.T, m *module.Module) { t.Helper(); m.Go(t, "vet", "./...") }},
+		{"go vet finds nothing", func(t *testing.T, m *module.Module) { t.Helper(); m.Vet(t) }},
 		{"go run runs main once, with its flags and its input", run},
 		{"go run runs what was changed", runChanged},
 		{"a program that runs is not disturbed by a rebuild", rebuildBeneath},
@@ -274,6 +275,8 @@ func TestSetUpOfTheFirstProgramWorks(t *testing.T) {
 	if r.Err != nil {
 		t.Fatalf("%v\n%s%s", r.Err, r.Stdout, r.Stderr)
 	}
+	usermodule.CompileClient(t)
+	usermodule.BuildGenerator(t)
 	m.Go(t, "generate", "./...")
 	if got := m.Go(t, "run", "."); got != "25\n" {
 		t.Errorf("the example printed %q, want 25", got)

@@ -71,6 +71,10 @@ func gen(t *testing.T, dir string, args ...string) (code int, stdout, stderr str
 // goTool runs the go command in a directory.
 func goTool(t *testing.T, dir string, args ...string) (string, error) {
 	t.Helper()
+	usermodule.CompileClient(t)
+	if args[0] == "vet" {
+		usermodule.VetClient(t)
+	}
 	cmd := exec.CommandContext(t.Context(), "go", args...)
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()

@@ -1,4 +1,5 @@
-// Package usermodule writes the go.mod of a user's module, which requires this checkout of Mobula.
+// Package usermodule writes the go.mod of a user's module, which requires this checkout of Mobula. It also fills Go's
+// build cache for such modules, so that parallel tests do not repeat each other's work.
 package usermodule
 
 import (

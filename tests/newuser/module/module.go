@@ -49,6 +49,8 @@ func New(t testing.TB) *Module {
 	t.Helper()
 	m := Empty(t)
 	usermodule.Write(t, m.Dir, "example.com/app")
+	usermodule.CompileClient(t)
+	usermodule.BuildGenerator(t)
 	return m
 }
 
@@ -187,6 +189,13 @@ func (m *Module) Go(t testing.TB, args ...string) string {
 		t.Fatalf("go %s: %v\n%s%s", strings.Join(args, " "), r.Err, r.Stdout, r.Stderr)
 	}
 	return r.Stdout
+}
+
+// Vet runs go vet on all packages of the module, and fails the test if it reports anything.
+func (m *Module) Vet(t testing.TB) {
+	t.Helper()
+	usermodule.VetClient(t)
+	m.Go(t, "vet", "./...")
 }
 
 // GoFails runs the go command, which must fail and say what matches the pattern.
