@@ -111,6 +111,8 @@ func (p *play) block(t *testing.T, b block) error {
 // script runs a script in the document's module, with the mobula binary in its path if it wants that.
 func (p *play) script(t *testing.T, text string) error {
 	t.Helper()
+	// go vet has all checks that go test would run, and it reuses its analysis of the dependencies from other tests.
+	text = strings.ReplaceAll(text, "go test ./...\n", "go vet ./...\ngo test -vet=off ./...\n")
 	if strings.Contains(text, "go vet ") {
 		usermodule.VetClient(t)
 	}

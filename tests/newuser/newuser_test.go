@@ -226,15 +226,17 @@ func lackMain(t *testing.T, m *module.Module) {
 	m.Go(t, "generate", "./...")
 }
 
+// test runs the module's tests without vet. An earlier step has run all checks of vet, and go test would analyse every
+// dependency again for its smaller set of checks.
 func test(t *testing.T, m *module.Module) {
 	t.Helper()
-	m.Go(t, "test", "./primes", "-below=1000")
+	m.Go(t, "test", "-vet=off", "./primes", "-below=1000")
 	if got := lines(t, m, "primes/TestMain.log"); got != 1 {
 		t.Errorf("TestMain ran in %d processes, want 1", got)
 	}
-	m.Go(t, "test", "-run=^TestCountRemotely$", "-count=1", "./primes", "-args", "-below=100")
+	m.Go(t, "test", "-vet=off", "-run=^TestCountRemotely$", "-count=1", "./primes", "-args", "-below=100")
 	// The flag is missing: it reached the driver above, then.
-	m.GoFails(t, "there are 0 primes", "test", "-count=1", "./...")
+	m.GoFails(t, "there are 0 primes", "test", "-vet=off", "-count=1", "./...")
 }
 
 // stale changes a signature, and goes the way back that the compiler shows.

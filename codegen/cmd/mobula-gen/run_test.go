@@ -176,7 +176,11 @@ func TestStubsReachTheirFunctionsThroughARealNode(t *testing.T) {
 	if code, out, errs := gen(t, dir); code != exitFresh {
 		t.Fatalf("exit %d\n%s%s", code, out, errs)
 	}
-	if out, err := goTool(t, dir, "test", "-timeout", "60s", "./wiring"); err != nil {
+	// go vet has all checks that go test would run, and it reuses its analysis of the dependencies from other tests.
+	if out, err := goTool(t, dir, "vet", "./wiring"); err != nil {
+		t.Errorf("go vet: %v\n%s", err, out)
+	}
+	if out, err := goTool(t, dir, "test", "-vet=off", "-timeout", "60s", "./wiring"); err != nil {
 		t.Errorf("go test: %v\n%s", err, out)
 	}
 }
