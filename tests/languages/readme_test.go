@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 	"github.com/mobula-dev/mobula/tests/newuser/module"
 )
 
@@ -44,9 +45,13 @@ func TestTheTypedCallsOfTheReadmeRunAndWrongTypesAreRejected(t *testing.T) {
 	if err := os.Symlink(filepath.Join(dir, "node_modules"), filepath.Join(m.Dir, "node_modules")); err != nil {
 		t.Fatal(err)
 	}
+	fixture.WithMypyCache(t, func(cache string) { checkReadmeCallers(t, m, env, python, cache) })
+}
+
+// checkReadmeCallers checks and runs the README's callers, and then checks them again with mistakes.
+func checkReadmeCallers(t *testing.T, m *module.Module, env []string, python, mypyCache string) {
+	t.Helper()
 	npm := filepath.Join(m.Repository, "clients", "typescript", "node_modules")
-	// mypy needs most of its time for the client's package, so its cache stays in the checkout.
-	mypyCache := "--cache-dir=" + filepath.Join(m.Repository, "tests", ".mypy_cache")
 	for _, caller := range []struct {
 		file, output string
 		check, start []string

@@ -10,6 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/tools/txtar"
+
+	"github.com/mobula-dev/mobula/tests/framework/fixture"
 )
 
 // TestOtherLanguagesAreGoldenAndPassTheirCheckers generates Python and TypeScript for all archives, and compares the
@@ -101,12 +103,21 @@ func checkPython(t *testing.T, dir string) {
 	accept(t, dir, filepath.Join(bin, "ruff"), "format", "--isolated", "--diff", ".")
 	accept(t, dir, filepath.Join(bin, "ruff"), "check", "--isolated", "--select=E4,E7,E9,F,I,UP,B",
 		"--target-version=py311", ".")
-	accept(t, dir, filepath.Join(bin, "mypy"), "--strict", "--python-executable="+filepath.Join(bin, "python"),
-		"--cache-dir="+t.TempDir(), ".")
+	mypy(t, dir, ".")
 	accept(t, dir, filepath.Join(bin, "python"), "-B", "-c", readAnnotations)
 	writeFile(t, filepath.Join(dir, "pyrightconfig.json"),
 		`{"typeCheckingMode": "strict", "reportMissingModuleSource": false}`)
 	accept(t, dir, filepath.Join(bin, "basedpyright"), "--pythonpath="+filepath.Join(bin, "python"), ".")
+}
+
+// mypy runs mypy on a file or a directory, with strict settings.
+func mypy(t *testing.T, dir, target string) {
+	t.Helper()
+	program := tool(t, ".venv/bin/mypy", "make python")
+	python := filepath.Join(filepath.Dir(program), "python")
+	fixture.WithMypyCache(t, func(cache string) {
+		accept(t, dir, program, "--strict", "--python-executable="+python, cache, target)
+	})
 }
 
 // checkTypeScript runs biome and tsc on generated modules, with strict settings.
@@ -182,8 +193,7 @@ func TestGeneratedPackagesReachTheirProgram(t *testing.T) {
 	t.Run("python", func(t *testing.T) {
 		t.Parallel()
 		python := filepath.Join(filepath.Dir(tool(t, ".venv/bin/mypy", "make python")), "python")
-		accept(t, dir, filepath.Join(filepath.Dir(python), "mypy"), "--strict", "--python-executable="+python,
-			"--cache-dir="+t.TempDir(), "client.py")
+		mypy(t, dir, "client.py")
 		client(t, "program", python, "client.py")
 		client(t, "changed", python, "changed.py")
 	})
