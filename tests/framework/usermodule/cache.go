@@ -32,7 +32,9 @@ func VetClient(tb testing.TB) {
 	vetClient.run(tb, "vet", ".")
 }
 
-// BuildGenerator puts the program that "go tool mobula-gen" runs into the build cache.
+// BuildGenerator puts the program that "go tool mobula-gen" runs into the build cache. go tool ignores the build
+// flags in GOFLAGS. So if the tests have -trimpath, it compiles all of the generator's dependencies again, including
+// the standard library.
 func BuildGenerator(tb testing.TB) {
 	tb.Helper()
 	buildGenerator.run(tb, "tool", "-n", "mobula-gen")
