@@ -61,8 +61,9 @@ func check(t *testing.T, err error) {
 func start(t *testing.T, dir string, join *agent.Join, resources map[string]float64) *agent.Agent {
 	t.Helper()
 	a, err := agent.Open(t.Context(), agent.Config{
-		Dir: dir, Persistent: join == nil, CPUs: 1, StoreBytes: 100 << 20, Resources: resources, Build: mobula.Version(),
-		Listen: "127.0.0.1", Join: join, Cluster: cluster.Open, Logger: slog.New(slog.DiscardHandler),
+		Dir: dir, Persistent: join == nil, CPUs: 1, StoreBytes: 100 << 20, Resources: resources,
+		Build: mobula.Version(), Listen: "127.0.0.1", Join: join, Cluster: cluster.Open,
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	check(t, err)
 	t.Cleanup(func() { check(t, a.Close()) })
