@@ -7,6 +7,8 @@
 # The key is the build ID that Go passes to the linker. That ID covers the linker, its flags and the content of all packages.
 # If the directory cannot be used, or if a program in it is damaged, the script links as usual.
 set -uo pipefail
+# Go's tools are faster if they collect garbage less often. That includes the builds that a test starts.
+export GOGC=400
 cache=$1 mebibytes=$2
 shift 2
 [[ ${1##*/} == link ]] || exec "$@"
