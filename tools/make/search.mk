@@ -10,11 +10,12 @@ FUZZ_TIME ?= 20s
 
 .PHONY: search
 search: ## Divide MINUTES=60 among all searches, or among those of STAGES='search-NAME ...'.
+	@[[ '$(SEARCH_MINUTES)' =~ ^[1-9][0-9]*$$ ]] || { echo "MINUTES must be a whole number from 1 on" >&2; exit 2; }
 	@searches=$$($(PYTHON) tools/stages/run.py --list $(or $(STAGES),search) | wc -l); \
 	SHARE=$$((60 * $(SEARCH_MINUTES) / searches)) $(PYTHON) tools/stages/run.py $(or $(STAGES),search)
 
-# These are the arguments of make for one round of each search. A lasting load has only one round, and that of churn
-# needs 15 minutes to show whether the cluster stays level.
+# These are the arguments of make for one round of each search.
+# The round of churn needs 15 minutes to show whether the cluster stays level.
 ROUND_simulation = simulation SEED=$$seed SEEDS=50
 ROUND_cluster = cluster-simulation SEED=$$seed SEEDS=2000 PROCESSES=2
 ROUND_durable = cluster-simulation SEED=$$(($(FIRST_DURABLE_SEED) + seed)) SEEDS=2000 PROCESSES=2
@@ -35,7 +36,7 @@ ROUND_service = service-load-test SHARE=$(SHARE)
 search-%: ## Run rounds of the search % with new seeds, until one fails or SHARE seconds have passed.
 	@$(if $(ROUND_$*),,$(error there is no search $*))
 	@until seed=$$((RANDOM << 15 | RANDOM | 1)); round="$(ROUND_$*)"; echo "==> make $$round"; \
-	  $(MAKE) $$round || { echo "This round has failed: make $$round"; exit 1; }; ((SECONDS >= $(SHARE))); do :; done
+	  $(MAKE) $$round || { echo "This round has failed: make $$round$(if $(PROGRAM_FLAGS), PROGRAM_FLAGS='$(PROGRAM_FLAGS)')"; exit 1; }; ((SECONDS >= $(SHARE))); do :; done
 
 .PHONY: random-types
 random-types: SEEDS = 10

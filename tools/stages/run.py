@@ -1,4 +1,4 @@
-"""Runs stages of .ci/stages.toml in the current checkout.
+"""Runs stages of .ci/stages.toml. `.ci/run` calls it in a clean copy of the checkout.
 
 It continues after a failure, and prints a table of results and times.
 """
@@ -146,7 +146,8 @@ def _parser() -> argparse.ArgumentParser:
         "names",
         nargs="*",
         metavar="STAGE",
-        help="a stage, a kind such as long or compat, or a group: ci (the default), check, slow, change or all",
+        help="a stage, a kind such as long or compat, or a group: ci, check, slow, change or all. "
+        "The default is change with --since, slow with --results, all with --list, and otherwise ci",
     )
     parser.add_argument(
         "--since",
@@ -165,7 +166,7 @@ def _parser() -> argparse.ArgumentParser:
     reading.add_argument(
         "--results",
         action="store_true",
-        help="only print the results and the times that are stored for this checkout, by default of the slow stages",
+        help="only print the results and the times that are stored for this checkout",
     )
     parser.add_argument(
         "--strict-skips",
@@ -193,6 +194,8 @@ def main() -> int:
         reasons = dict.fromkeys(stages, "") if options.since is None else _reasons(plan, stages, options.since)
     except (LookupError, repository.GitError) as error:
         parser.error(str(error))
+    if options.since and not reasons:
+        print(f"No stage is needed for the changes since {options.since}.", file=sys.stderr)
     if options.list or options.since:
         _list(reasons)
     if options.list:
