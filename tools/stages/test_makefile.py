@@ -20,7 +20,7 @@ def test_the_help_fits_on_one_screen_and_names_only_existing_targets():
 
 def test_make_itself_sets_no_variable_that_keeps_results_from_being_stored():
     show = "show: ; @PYTHONPATH=tools/stages python3 -c 'import records; print(records.changed_setting())'"
-    assert make("--eval", show, "show", "STAGES=tune-long", MAKEFLAGS="") == "None\n"
+    assert make("--no-print-directory", "--eval", show, "show", "STAGES=tune-long", MAKEFLAGS="") == "None\n"
 
 
 def test_go_gets_the_flags_of_the_wheel_and_keeps_those_of_the_user():

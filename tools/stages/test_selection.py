@@ -218,4 +218,4 @@ def test_ray_runs_the_conformance_tests_only_when_they_or_its_pin_change():
 def test_the_repair_of_a_test_discards_only_the_results_of_the_stages_that_read_it():
     path = "clients/python/tests/libraries/rl/test_rl_agents.py"
     discarded = {stage.name for stage in PLAN.select(["change"]) if PLAN.is_input(stage, path)}
-    assert discarded == {"rl-quick", "rl-long", "python-lint", "stages-test"}
+    assert discarded == {"rl-quick", "rl-long", "libraries-quick", "python-lint", "stages-test"}

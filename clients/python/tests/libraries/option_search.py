@@ -15,7 +15,8 @@ import textwrap
 from collections import Counter, defaultdict
 from pathlib import Path
 
-TESTS = Path(__file__).parent
+ROOT = Path(__file__).parents[1]
+TESTS = (ROOT / "libraries", ROOT / "compat/libraries")
 
 
 def table_of(library):
@@ -200,14 +201,17 @@ def _top_level(file):
 
 
 @functools.cache
-def mentions(test, folder=TESTS):
+def mentions(test, folders=TESTS):
     """Returns the words in the code of a test and of the helpers and tables that it uses, or None if there is no such
     test.
 
     Comments, docstrings and the name of the test do not count.
     """
     files = [
-        file for file in folder.rglob("test_*.py") if f"def {test}(" in file.read_text() and test in _top_level(file)
+        file
+        for folder in folders
+        for file in folder.rglob("test_*.py")
+        if f"def {test}(" in file.read_text() and test in _top_level(file)
     ]
     if not test.startswith("test_") or not files:
         return None
@@ -221,8 +225,9 @@ def mentions(test, folder=TESTS):
         seen.add(place)
         for definition in _top_level(file).get(name, ()):
             if isinstance(definition, ast.ImportFrom):
-                helper = file.with_name(f"{definition.module}.py")
-                pending += [(helper, name)] if helper.exists() else []
+                path = f"{definition.module}".replace(".", "/") + ".py"
+                helpers = (file.parent / path, *([ROOT / path] if path.startswith("libraries/") else []))
+                pending += [(helper, name) for helper in helpers if helper.exists()]
                 continue
             docstrings = {node.value for node in ast.walk(definition) if isinstance(node, ast.Expr)}
             for node in ast.walk(definition):

@@ -18,7 +18,7 @@ from mobula._library_api.ray_options import BRIDGE_ADVICE
 each_library = pytest.mark.parametrize("library", ["data", "tune", "train", "rl"])
 
 
-def entry_problems(table, folder=option_search.TESTS):
+def entry_problems(table, folders=option_search.TESTS):
     public = option_search.exports(table)
     found = option_search.options(table)
     counts = Counter((owner, option) for owner, option, _ in rows(table))
@@ -33,7 +33,7 @@ def entry_problems(table, folder=option_search.TESTS):
                 problems.append(f"{owner} {option}: the hint has no reason")
         elif not isinstance(entry, entries.Tested):
             problems.append(f"{owner} {option}: neither tested, refused nor a hint")
-        elif (words := option_search.mentions(entry.test, folder)) is None:
+        elif (words := option_search.mentions(entry.test, folders)) is None:
             problems.append(f"{owner} {option}: there is no {entry.test}")
         # A test passes keywords to `**name` without naming it, so it must name the owner.
         elif (word := owner.rpartition(".")[2] if option.startswith("**") else bare(option)) not in words:
@@ -128,7 +128,7 @@ def test_the_checks_find_each_kind_of_mistake(tmp_path, monkeypatch, request):
         "Sink": ["flush()", "key"],
         "Sink.write": ["retries"],
     }
-    assert entry_problems(table, tmp_path) == [
+    assert entry_problems(table, (tmp_path,)) == [
         "read cache: test_read does not mention cache",
         "Sink mode: there is no test_absent",
         "Sink gone: there is no such option",
