@@ -25,12 +25,19 @@ type sizes struct {
 }
 
 func main() {
+	if err := run(); err != nil {
+		fmt.Fprintln(os.Stderr, "sizes:", err)
+		os.Exit(1) //nolint:forbidigo // This is main.
+	}
+}
+
+func run() error {
 	s, err := measure(os.DirFS("."))
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "sizes:", err)
-		os.Exit(1)
+		return err
 	}
-	fmt.Fprint(os.Stdout, s.report())
+	_, err = os.Stdout.WriteString(s.report())
+	return err
 }
 
 func measure(fsys fs.FS) (sizes, error) {

@@ -106,7 +106,7 @@ func pythonHome(t *testing.T) (python, home string) {
 	for _, name := range []string{
 		"_zygote.py", "_session/takeover.py", "_worker/preload.py", "_worker/fork_safety.py", "_worker/generators.py",
 	} {
-		content, err := os.ReadFile(filepath.Join("../../../clients/python/src/mobula", name))
+		content, err := os.ReadFile(filepath.Join("..", "..", "..", "clients", "python", "src", "mobula", name))
 		if err != nil {
 			t.Fatal(err)
 		}
