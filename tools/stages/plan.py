@@ -51,7 +51,6 @@ class Stage:
     reads: tuple[str, ...]
     also: tuple[str, ...]
     ci: bool
-    minutes: float
     queue: Queue
 
 
@@ -67,6 +66,7 @@ class Plan:
         self.components = Components(root / ".ci/components.toml")
         tables = tomllib.loads((root / ".ci/stages.toml").read_text())
         self.limit_s: float = 60 * tables.pop("limit_minutes")
+        self.minutes: dict[str, float] = tables.pop("minutes", {})
         self.stages: dict[str, Stage] = {}
         self._depends: dict[str, frozenset[str]] = {}
         for kind, table in tables.items():
@@ -85,7 +85,6 @@ class Plan:
         needs: Sequence[str] = (),
         also: Sequence[str] = (),
         ci: bool = False,
-        minutes: float = 0,
         queue: str = Queue.SUITES,
     ) -> None:
         if name in self.stages:
@@ -98,7 +97,7 @@ class Plan:
         also = [*also, *(path for own in of for path in self.components[own].also)]
         if kind == Kind.GUIDES:
             reads = [*reads, *(guide for own in of for guide in self.components[own].guides)]
-        self.stages[name] = Stage(name, kind, (*of,), (*tests,), (*reads,), (*also,), ci, minutes, Queue(queue))
+        self.stages[name] = Stage(name, kind, (*of,), (*tests,), (*reads,), (*also,), ci, Queue(queue))
         self._depends[name] = self.components.with_used([*of, *needs])
 
     def select(self, names: Sequence[str]) -> list[Stage]:

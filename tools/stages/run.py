@@ -128,9 +128,9 @@ def _reasons(plan: Plan, stages: Sequence[Stage], since: str) -> dict[Stage, str
     return {stage: f"{path} has changed" for stage, path in found.items() if path}
 
 
-def _list(reasons: Mapping[Stage, str]) -> None:
+def _list(plan: Plan, reasons: Mapping[Stage, str]) -> None:
     for stage, reason in reasons.items():
-        minutes = f"{stage.minutes:g} min" if stage.minutes else ""
+        minutes = f"{plan.minutes[stage.name]:g} min" if stage.name in plan.minutes else ""
         _say(f"{stage.name:<28} {stage.kind:<7} {minutes:>8}  {reason}".rstrip())
 
 
@@ -197,7 +197,7 @@ def main() -> int:
     if options.since and not reasons:
         print(f"No stage is needed for the changes since {options.since}.", file=sys.stderr)
     if options.list or options.since:
-        _list(reasons)
+        _list(plan, reasons)
     if options.list:
         return 0
 

@@ -127,6 +127,12 @@ def test_every_path_of_the_rules_exists():
     assert [pattern for pattern in patterns if not any(matches(path, [pattern]) for path in FILES)] == []
 
 
+def test_the_list_has_the_usual_time_of_a_stage():
+    assert PLAN.minutes.keys() <= PLAN.stages.keys()
+    listing = subprocess.check_output([*RUN, "--list", "tune-long"], cwd=ROOT, text=True)
+    assert listing.split() == ["tune-long", "long", f"{PLAN.minutes['tune-long']:g}", "min"]
+
+
 def test_every_stage_is_a_target_of_make():
     command = ["make", "--dry-run", "--print-data-base", "help"]
     targets = set(re.findall(r"^([\w%.-]+):", subprocess.check_output(command, cwd=ROOT, text=True), re.MULTILINE))
