@@ -29,6 +29,8 @@ type pull struct {
 	next     chan pullSource // has room for the one source that the pull waits for
 
 	// The node's lock guards these fields.
+	source  id.Node   // the latest source; the zero value until the pull has one
+	since   int64     // when the pull got its first source, by the loop's clock
 	tried   []id.Node // the sources so far
 	waiting []func()  // called when the pull is over
 	readers int       // the requests of other nodes that are being served from the download
@@ -208,6 +210,9 @@ func (lc *Locations) fetchFrom(t *trackedValue, p objectpull.Peer) {
 		from.client, from.key.Relay = peers.BulkClientOf(l), l == t.upstream
 	} else {
 		from.client = lc.peers.BulkClient(p.Node, p.Address)
+	}
+	if t.pull.source = p.Node; len(t.pull.tried) == 0 {
+		t.pull.since = lc.Loop.Now()
 	}
 	if !slices.Contains(t.pull.tried, p.Node) {
 		from.optional, t.pull.tried = !from.key.Relay && t.value.Size > smallValueMax, append(t.pull.tried, p.Node)
