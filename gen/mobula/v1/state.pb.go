@@ -671,6 +671,8 @@ const (
 	WaitReason_WAIT_REASON_GET WaitReason = 9
 	// Its node cannot connect to the nodes that could run it.
 	WaitReason_WAIT_REASON_UNREACHABLE WaitReason = 10
+	// It has a worker, and its node pulls its arguments from other nodes.
+	WaitReason_WAIT_REASON_TRANSFER WaitReason = 11
 )
 
 // Enum value maps for WaitReason.
@@ -687,6 +689,7 @@ var (
 		8:  "WAIT_REASON_ACTOR_BUSY",
 		9:  "WAIT_REASON_GET",
 		10: "WAIT_REASON_UNREACHABLE",
+		11: "WAIT_REASON_TRANSFER",
 	}
 	WaitReason_value = map[string]int32{
 		"WAIT_REASON_UNSPECIFIED":     0,
@@ -700,6 +703,7 @@ var (
 		"WAIT_REASON_ACTOR_BUSY":      8,
 		"WAIT_REASON_GET":             9,
 		"WAIT_REASON_UNREACHABLE":     10,
+		"WAIT_REASON_TRANSFER":        11,
 	}
 )
 
@@ -6138,7 +6142,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\tLogStream\x12\x1a\n" +
 	"\x16LOG_STREAM_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eLOG_STREAM_OUT\x10\x01\x12\x12\n" +
-	"\x0eLOG_STREAM_ERR\x10\x02*\xbf\x02\n" +
+	"\x0eLOG_STREAM_ERR\x10\x02*\xd9\x02\n" +
 	"\n" +
 	"WaitReason\x12\x1b\n" +
 	"\x17WAIT_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
@@ -6152,7 +6156,8 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x16WAIT_REASON_ACTOR_BUSY\x10\b\x12\x13\n" +
 	"\x0fWAIT_REASON_GET\x10\t\x12\x1b\n" +
 	"\x17WAIT_REASON_UNREACHABLE\x10\n" +
-	"2\x82\n" +
+	"\x12\x18\n" +
+	"\x14WAIT_REASON_TRANSFER\x10\v2\x82\n" +
 	"\n" +
 	"\vNodeService\x12F\n" +
 	"\tGetStatus\x12\x1b.mobula.v1.GetStatusRequest\x1a\x1c.mobula.v1.GetStatusResponse\x12C\n" +

@@ -107,6 +107,7 @@ class WaitReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     WAIT_REASON_ACTOR_BUSY: _ClassVar[WaitReason]
     WAIT_REASON_GET: _ClassVar[WaitReason]
     WAIT_REASON_UNREACHABLE: _ClassVar[WaitReason]
+    WAIT_REASON_TRANSFER: _ClassVar[WaitReason]
 SCOPE_UNSPECIFIED: Scope
 SCOPE_CLUSTER: Scope
 SCOPE_SHARE: Scope
@@ -171,6 +172,7 @@ WAIT_REASON_ACTOR_STARTING: WaitReason
 WAIT_REASON_ACTOR_BUSY: WaitReason
 WAIT_REASON_GET: WaitReason
 WAIT_REASON_UNREACHABLE: WaitReason
+WAIT_REASON_TRANSFER: WaitReason
 
 class Coverage(_message.Message):
     __slots__ = ("nodes", "missing")

@@ -13,4 +13,5 @@ export const WAIT_REASONS: Record<WaitReasonJson, string> = {
   WAIT_REASON_ACTOR_BUSY: "Actor is busy",
   WAIT_REASON_GET: "Blocked in a get",
   WAIT_REASON_UNREACHABLE: "Unreachable node",
+  WAIT_REASON_TRANSFER: "Transfer of arguments",
 };

@@ -6203,6 +6203,13 @@ export enum WaitReason {
    * @generated from enum value: WAIT_REASON_UNREACHABLE = 10;
    */
   UNREACHABLE = 10,
+
+  /**
+   * It has a worker, and its node pulls its arguments from other nodes.
+   *
+   * @generated from enum value: WAIT_REASON_TRANSFER = 11;
+   */
+  TRANSFER = 11,
 }
 
 /**
@@ -6210,7 +6217,7 @@ export enum WaitReason {
  *
  * @generated from enum mobula.v1.WaitReason
  */
-export declare type WaitReasonJson = "WAIT_REASON_UNSPECIFIED" | "WAIT_REASON_ARGUMENTS" | "WAIT_REASON_RUNTIME_ENV" | "WAIT_REASON_RESOURCES" | "WAIT_REASON_INFEASIBLE" | "WAIT_REASON_PLACEMENT_GROUP" | "WAIT_REASON_WORKER" | "WAIT_REASON_ACTOR_STARTING" | "WAIT_REASON_ACTOR_BUSY" | "WAIT_REASON_GET" | "WAIT_REASON_UNREACHABLE";
+export declare type WaitReasonJson = "WAIT_REASON_UNSPECIFIED" | "WAIT_REASON_ARGUMENTS" | "WAIT_REASON_RUNTIME_ENV" | "WAIT_REASON_RESOURCES" | "WAIT_REASON_INFEASIBLE" | "WAIT_REASON_PLACEMENT_GROUP" | "WAIT_REASON_WORKER" | "WAIT_REASON_ACTOR_STARTING" | "WAIT_REASON_ACTOR_BUSY" | "WAIT_REASON_GET" | "WAIT_REASON_UNREACHABLE" | "WAIT_REASON_TRANSFER";
 
 /**
  * Describes the enum mobula.v1.WaitReason.
