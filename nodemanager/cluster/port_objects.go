@@ -27,6 +27,10 @@ func (c objectPort) Pull(o *ownership.Object, then func()) (waits bool) {
 	return c.Remote.Table.Pull(o, then)
 }
 
+func (c objectPort) PullProgress(oid id.Object) (kernel.PullProgress, bool) {
+	return c.Remote.Locations.PullProgress(oid)
+}
+
 func (c objectPort) SendResult(s *kernel.Session, o *ownership.Object, sequence uint64) {
 	c.Remote.Table.SendResult(s, o, sequence)
 }

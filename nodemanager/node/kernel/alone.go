@@ -33,6 +33,7 @@ func (noObjects) Borrow(*Session, id.Object, bool) *ownership.Object { return ni
 func (noObjects) Request(*ownership.Object)                          {}
 func (noObjects) ClearLoss(*ownership.Object)                        {}
 func (noObjects) Pull(*ownership.Object, func()) bool                { return false }
+func (noObjects) PullProgress(id.Object) (PullProgress, bool)        { return PullProgress{}, false }
 func (noObjects) SendResult(*Session, *ownership.Object, uint64)     {}
 func (noObjects) Replaced(_, _ *ownership.Object)                    {}
 func (noObjects) Freed(*ownership.Object) bool                       { return false }

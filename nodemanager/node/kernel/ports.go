@@ -3,6 +3,7 @@ package kernel
 import (
 	"context"
 	"errors"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -48,6 +49,8 @@ type ObjectPort interface {
 	ClearLoss(o *ownership.Object)
 	// Pull fetches the bytes of an object that has a Source. If it returns true, it calls then when the pull is over.
 	Pull(o *ownership.Object, then func()) (waits bool)
+	// PullProgress describes the pull of an object's value for operators, and reports whether there is such a pull.
+	PullProgress(oid id.Object) (PullProgress, bool)
 	// SendResult sends an outcome to a peer. sequence is that of a forwarded task, or 0 for a borrowed object.
 	SendResult(s *Session, o *ownership.Object, sequence uint64)
 	// Replaced reports that the holders of an object have moved to a new object with the same id.
@@ -74,6 +77,13 @@ type Source struct {
 type Transfers struct {
 	SentBytes, ReceivedBytes uint64 // since the node started
 	AwaitingRoom             []*Job // the job of each pull, if any pull waits for room in the store
+}
+
+// PullProgress describes a pull that has not finished.
+type PullProgress struct {
+	ArrivedBytes, SizeBytes uint64
+	Source                  id.Node       // the latest source; the zero value while the pull waits for its first one
+	Elapsed                 time.Duration // since the pull got its first source; 0 until then
 }
 
 // Borrowed is the producer of an object that a peer owns.

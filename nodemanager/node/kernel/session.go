@@ -3,8 +3,11 @@ package kernel
 import (
 	"fmt"
 	"io"
+	"iter"
+	"maps"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/nodemanager/pure/activity"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
@@ -39,6 +42,8 @@ type Session struct {
 	Sent      map[uint32]bool // the templates that were sent to the worker, by the node's number
 	segments  map[uint32]bool // the segments whose descriptors the client has
 	Queries   PendingQueries
+
+	fetching map[id.Object]struct{} // the objects whose answers wait for their bytes; nil until there is one
 
 	Sequence uint64 // the number of the last Submit
 	Flow     Flow
@@ -134,6 +139,20 @@ func (s *Session) LearnTemplate(t *Template) bool {
 
 // ForgetTemplate reverses LearnTemplate. The caller must tell the worker.
 func (s *Session) ForgetTemplate(t *Template) { delete(s.Sent, t.Number) }
+
+// BeginFetch notes that the client gets an object's value only after its bytes have been pulled or verified.
+func (s *Session) BeginFetch(oid id.Object) {
+	if s.fetching == nil {
+		s.fetching = make(map[id.Object]struct{})
+	}
+	s.fetching[oid] = struct{}{}
+}
+
+// EndFetch reverses BeginFetch.
+func (s *Session) EndFetch(oid id.Object) { delete(s.fetching, oid) }
+
+// Fetching yields the objects that are between BeginFetch and EndFetch, in no particular order.
+func (s *Session) Fetching() iter.Seq[id.Object] { return maps.Keys(s.fetching) }
 
 // OnGoodbye notes that the client closes the session. It returns io.EOF, which stops the reading of frames.
 func (s *Session) OnGoodbye(m *mobulav1.Goodbye) error {

@@ -261,7 +261,8 @@ func (ot *Table) deliverNow(s *kernel.Session, e ownership.Effect) {
 		if why := ot.Cluster.Objects.Source(e.Object.ID).PullError; why != nil {
 			r.Value = errorvalue.Encode(why)
 		} else if v.Stored {
-			if ot.storage.Fetch(e.Object, func() { ot.Deliver(ot.Loop.Session(e.Session), e) }) {
+			if ot.storage.Fetch(e.Object, func() { ot.deliverFetched(e) }) {
+				s.BeginFetch(e.Object.ID)
 				return
 			}
 			value, ok := ot.storage.share(s, e.Object)
@@ -274,6 +275,14 @@ func (ot *Table) deliverNow(s *kernel.Session, e ownership.Effect) {
 		s.Flow.PushedBytes += uint64(len(r.Value)) // This is what the client counts.
 	}
 	ot.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_RESULT, r)
+}
+
+// deliverFetched continues a delivery that has waited for the bytes of its value, unless the session has closed.
+func (ot *Table) deliverFetched(e ownership.Effect) {
+	if s := ot.Loop.Session(e.Session); s != nil {
+		s.EndFetch(e.Object.ID)
+		ot.Deliver(s, e)
+	}
 }
 
 // Freed returns the budget of a freed object's value, and then its bytes unless they are cached.

@@ -66,7 +66,10 @@ func (ex *Explainer) explainObject(o *ownership.Object) string {
 			t.Worker().PID(), t.Target(), t.Target().State(), len(t.Target().InFlight()),
 		)
 	case t.Run != 0 && isBlocked(t):
-		return fmt.Sprintf("%s: attempt %d waits in a get, in process %d", where, t.Attempt(), t.Worker().PID())
+		return fmt.Sprintf("%s: attempt %d waits in a get, in process %d%s", where, t.Attempt(), t.Worker().PID(),
+			ex.explainPulledGets(t))
+	case ex.waitsForTransfer(t):
+		return where + ": " + ex.explainPulledArgs(t)
 	case t.AwaitsEarlierAttempt():
 		return fmt.Sprintf("%s: attempt %d waits until an earlier attempt has ended at actor %s", where,
 			t.Attempt(), t.Target())

@@ -52,6 +52,8 @@ func (ex *Explainer) reasonOf(t *kernel.Task) mobulav1.WaitReason {
 		return mobulav1.WaitReason_WAIT_REASON_ACTOR_BUSY
 	case t.Run != 0 && isBlocked(t):
 		return mobulav1.WaitReason_WAIT_REASON_GET
+	case ex.waitsForTransfer(t):
+		return mobulav1.WaitReason_WAIT_REASON_TRANSFER
 	case t.Missing() > 0 && ex.waitsForEnv(t):
 		return mobulav1.WaitReason_WAIT_REASON_RUNTIME_ENV
 	case t.Missing() > 0:

@@ -109,8 +109,13 @@ func (e *explanation) actor(a *kernel.Actor) {
 	case a.State() == lifecycle.Creating:
 		e.object(a.Handle, 1)
 	case a.State() == lifecycle.Restarting:
-		e.line(1, "its constructor runs again: %v", e.explainer.explainQueued(kernel.TaskBehind(a.CreationTask())))
-		e.about(e.explainer.stepOf(kernel.TaskBehind(a.CreationTask())))
+		t := kernel.TaskBehind(a.CreationTask())
+		if e.explainer.waitsForTransfer(t) {
+			e.line(1, "its constructor runs again: %s", e.explainer.explainPulledArgs(t))
+		} else {
+			e.line(1, "its constructor runs again: %v", e.explainer.explainQueued(t))
+		}
+		e.about(e.explainer.stepOf(t))
 	}
 }
 

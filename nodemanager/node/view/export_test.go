@@ -32,3 +32,5 @@ func (lw *LimitWarner) Check() { lw.check() }
 
 // FindsWait reports whether any job waits for a limit now.
 func (lw *LimitWarner) FindsWait() bool { return len(lw.find()) > 0 }
+
+func DescribePulls(pulls []kernel.PullProgress) string { return describePulls(pulls) }

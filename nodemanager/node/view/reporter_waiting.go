@@ -44,7 +44,8 @@ func (rp *Reporter) Waiting(
 	classes := rp.Sched.Stats().Classes
 	blocked := rp.blockedTasks()
 	for _, t := range blocked {
-		add(rp.waitingLike(t, 1, mobulav1.WaitReason_WAIT_REASON_GET, "waits in a get"))
+		detail := "waits in a get" + rp.explainer.explainPulledGets(t)
+		add(rp.waitingLike(t, 1, mobulav1.WaitReason_WAIT_REASON_GET, detail))
 	}
 	deadlocks := slices.DeleteFunc(rp.explainer.lastingDeadlocks(blocked, deadlocksMax),
 		func(d *mobulav1.Deadlock) bool { return !wanted(d.GetJobId()) })
@@ -54,6 +55,7 @@ func (rp *Reporter) Waiting(
 		kernel.Scan(ctx, rp.Loop, slices.Values(classes), kernel.RowPiece,
 			func(c scheduler.ClassStats) { rp.addQueued(c.Class, add) }, nil),
 		kernel.Scan(ctx, rp.Loop, rp.jobs.Values(), 2, func(j *kernel.Job) { rp.addAwaiting(j, add) }, nil),
+		kernel.Scan(ctx, rp.Loop, rp.workers.Values(), 2, func(w *kernel.Worker) { rp.addTransfers(w, add) }, nil),
 		kernel.Scan(ctx, rp.Loop, rp.actors.Values(), kernel.RowPiece, func(a *kernel.Actor) {
 			if !seen[a] { // An actor with aliases has several entries.
 				seen[a] = true
@@ -196,11 +198,40 @@ func describeMissing(t *kernel.Task) string {
 	return "waits for its arguments"
 }
 
+// addTransfers adds the tasks and the calls of a worker that wait for the transfer of their arguments. The oldest task
+// of each function gives the detail for all.
+func (rp *Reporter) addTransfers(w *kernel.Worker, add func(stateapi.Waiting)) {
+	if !rp.Cluster.Objects.AnyRemote() {
+		return
+	}
+	waiting := make(map[*kernel.Template][]*kernel.Task)
+	visit := func(t *kernel.Task) {
+		if rp.explainer.waitsForTransfer(t) {
+			waiting[t.Template] = append(waiting[t.Template], t)
+		}
+	}
+	for s := range w.Sched.Tasks {
+		visit(kernel.TaskOf(s))
+	}
+	for _, a := range w.Actors() {
+		for _, call := range a.InFlight() {
+			visit(kernel.TaskBehind(call))
+		}
+	}
+	for _, tasks := range waiting {
+		t := slices.MinFunc(tasks, func(a, b *kernel.Task) int { return cmp.Compare(a.Submitted, b.Submitted) })
+		add(rp.waitingLike(t, len(tasks), mobulav1.WaitReason_WAIT_REASON_TRANSFER, rp.explainer.explainPulledArgs(t)))
+	}
+}
+
 // addCalls adds the calls that wait for an actor, on this node or in the actor's worker. The first of them gives the
-// reason for all.
+// reason for all. It leaves out the calls that addTransfers adds.
 func (rp *Reporter) addCalls(a *kernel.Actor, add func(stateapi.Waiting)) {
 	count, first := a.Waiting(), a.FirstWaiting()
-	if behind := callsBehind(a); len(behind) > 0 {
+	behind := slices.DeleteFunc(slices.Clone(callsBehind(a)), func(t *lifecycle.Task) bool {
+		return rp.explainer.waitsForTransfer(kernel.TaskBehind(t))
+	})
+	if len(behind) > 0 {
 		count, first = count+len(behind), behind[0]
 	}
 	if first == nil {
@@ -212,7 +243,7 @@ func (rp *Reporter) addCalls(a *kernel.Actor, add func(stateapi.Waiting)) {
 	switch {
 	case a.State() != lifecycle.Alive:
 		x.Group.Reason, x.Group.Detail = mobulav1.WaitReason_WAIT_REASON_ACTOR_STARTING,
-			fmt.Sprintf("actor %s %s", a, describeStart(a))
+			fmt.Sprintf("actor %s %s", a, rp.describeStart(a))
 	case t.Missing() > 0:
 		x.Group.Reason, x.Group.Detail = mobulav1.WaitReason_WAIT_REASON_ARGUMENTS, describeMissing(t)
 	}
@@ -235,7 +266,7 @@ func callsBehind(a *kernel.Actor) []*lifecycle.Task {
 const beingLookedFor = "is on another node that is being looked for"
 
 // describeStart says how far the start of an actor that is not alive has come.
-func describeStart(a *kernel.Actor) string {
+func (rp *Reporter) describeStart(a *kernel.Actor) string {
 	if a.Remote() {
 		return beingLookedFor
 	}
@@ -244,6 +275,8 @@ func describeStart(a *kernel.Actor) string {
 		return "is being created at " + t.ForwardedTo().Name()
 	case t.Run != 0:
 		return "runs its constructor"
+	case rp.explainer.waitsForTransfer(t):
+		return rp.explainer.explainPulledArgs(t)
 	case t.Missing() > 0:
 		return "waits for the arguments or the environment of its constructor"
 	default:

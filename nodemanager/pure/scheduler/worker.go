@@ -87,6 +87,17 @@ func (w *Worker) Heads(yield func(*Task) bool) {
 	}
 }
 
+// Tasks yields the tasks in all lanes of the worker, including those that wait behind the head of their lane.
+func (w *Worker) Tasks(yield func(*Task) bool) {
+	for _, l := range w.lanes.lanes {
+		for t := l.tasks.first; t != nil; t = t.next {
+			if !yield(t) {
+				return
+			}
+		}
+	}
+}
+
 // Actors returns the lanes of the actors that the worker hosts.
 func (w *Worker) Actors() []*Lane {
 	var actors []*Lane
