@@ -206,7 +206,7 @@ func TestNodesOfOtherVersionsAreToldBoth(t *testing.T) {
 	t.Parallel()
 	founder := openPart(t, agent.Config{Listen: "127.0.0.1", Build: "v1.0.0"})
 	err := tryJoin(t, founder.JoinInfo(), protocolVersion+1)
-	want := "uses version 4 of the protocol between nodes (mobula v1.0.0), and this node version 5 (mobula v2.0.0): " +
+	want := "uses version 5 of the protocol between nodes (mobula v1.0.0), and this node version 6 (mobula v2.0.0): " +
 		upgradeSteps
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("joined: %v, want %q", err, want)

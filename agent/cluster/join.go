@@ -27,7 +27,7 @@ import (
 // protocolVersion is the version of the protocol between nodes. Builds of mobula with the same protocol version can
 // share a cluster. Version 0.2.0 and all earlier releases have protocol version 1, 0.3.0 has version 2, and 0.4.0 has
 // version 4.
-const protocolVersion = 4
+const protocolVersion = 5
 
 // given returns the addresses at which the node was told to join.
 func (c *cluster) given() (all []string) {

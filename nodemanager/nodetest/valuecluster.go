@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/objects"
 	"github.com/mobula-dev/mobula/nodemanager/system/objectstore"
+	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
 
@@ -32,6 +34,7 @@ type ValueCluster struct {
 	Members []*World
 	D       *Peer
 	Data    []byte
+	Network *FakeNetwork
 
 	mu      sync.Mutex                // guards the fields below
 	delayed map[id.Node]chan struct{} // requests to these nodes for the second range wait until the channel is closed
@@ -49,6 +52,7 @@ func OpenValueCluster(t *testing.T, members int, headStore uint64) *ValueCluster
 	}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(c.Data)
 	network := &FakeNetwork{T: t, Nodes: make(map[id.Node]*Node)}
+	c.Network = network
 	alone := make(map[string]id.Node)
 	for i := range members + 1 {
 		node, name := id.Node{byte(i + 1)}, fmt.Sprint("member", i-1)
@@ -90,8 +94,17 @@ func (p faultyPort) Dial(ctx context.Context, node id.Node, address, protocol st
 	return faultyConn{nc, p.c, [2]id.Node{p.Node, node}}, nil
 }
 
-// Write sends one request.
-func (f faultyConn) Write(request []byte) (int, error) {
+// Write sends requests.
+func (f faultyConn) Write(requests []byte) (int, error) {
+	for request := range slices.Chunk(requests, transfer.RequestBytes) {
+		if _, err := f.writeOne(request); err != nil {
+			return 0, err
+		}
+	}
+	return len(requests), nil
+}
+
+func (f faultyConn) writeOne(request []byte) (int, error) {
 	f.c.mu.Lock()
 	delay := f.c.delayed[f.path[1]]
 	f.c.mu.Unlock()

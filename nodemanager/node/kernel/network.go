@@ -12,8 +12,8 @@ import (
 
 // Network reaches other nodes.
 type Network interface {
-	// Dial connects to a node and checks its identity by its certificate. protocol is ProtocolSession, ProtocolBulk or
-	// ProtocolState.
+	// Dial connects to a node and checks its identity by its certificate. protocol is one of the constants
+	// below.
 	Dial(ctx context.Context, node id.Node, address, protocol string) (net.Conn, error)
 }
 
@@ -23,6 +23,8 @@ const (
 	ProtocolSession = "mobula-session"
 	// ProtocolBulk carries the bytes of values.
 	ProtocolBulk = "mobula-bulk"
+	// ProtocolFiles carries the Location frames with which a node learns where to read a job's program or directory.
+	ProtocolFiles = "mobula-files"
 	// ProtocolState carries the gRPC calls with which nodes query each other's state. See stateapi.Server.
 	ProtocolState = "mobula-state"
 )
@@ -59,7 +61,7 @@ func (sh *Shared) TransferClient(node id.Node, address string) *transfer.Client 
 
 // NewTransferClient is Shared.TransferClient with a configuration.
 func NewTransferClient(sh *Shared, node id.Node, address string, cfg transfer.Config) *transfer.Client {
-	return transfer.NewClient(func(ctx context.Context) (net.Conn, error) {
+	return transfer.NewClient(sh.Ctx, func(ctx context.Context) (net.Conn, error) {
 		return DialPeer(ctx, sh, node, address, ProtocolBulk)
 	}, cfg)
 }

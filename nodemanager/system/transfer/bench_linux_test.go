@@ -49,7 +49,7 @@ func BenchmarkGigabyte(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer unix.Munmap(to) //nolint:errcheck // the process ends
-	client := NewClient(dialer(addrs[2], cfg), Config{})
+	client := NewClient(b.Context(), dialer(addrs[2], cfg), Config{})
 	defer client.Close() //nolint:errcheck // it returns none
 	ways := []struct {
 		name string

@@ -5,189 +5,190 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"os"
 	"slices"
-	"sync"
-	"sync/atomic"
+	"syscall"
 	"time"
+
+	"github.com/mobula-dev/mobula/internal/backoff"
 )
 
-// rangeBytes is the length of a range. A range takes much longer than a round trip, but a caller that waits for a
-// connection still waits only milliseconds.
-const rangeBytes = 4 << 20
+const (
+	// rangeBytes is the length of a range. The ranges of one value can use different connections.
+	rangeBytes = 4 << 20
+	// failuresMax is how often a connection may break before it has delivered a range.
+	failuresMax = 4
+	// The first retry is immediate. The second waits for pauseFirst, and the delay then doubles up to pauseMax.
+	pauseFirst, pauseMax = 100 * time.Millisecond, 200 * time.Millisecond
+)
 
-// Fetch reads all of the data that key names into to, which must have exactly the data's length. Data longer than one
-// range is read over several connections in parallel. After Fetch returns, with or without an error, nothing writes to
-// the buffer.
-func (c *Client) Fetch(ctx context.Context, key Key, to []byte) error {
-	d := NewDownload(int64(len(to)), new(atomic.Uint64))
-	d.Into(to)
-	return c.Resume(ctx, key, d)
-}
-
-// Resume is like Fetch, but reads only the bytes that a download lacks. The caller must know that the remote node has
-// the same data as the earlier sources of the download.
-func (c *Client) Resume(ctx context.Context, key Key, d *Download) error {
-	ctx, end := c.begin(ctx)
-	defer end()
-	f := newFetch(c, key, d)
-	if f.workers == 1 {
-		if err := f.work(ctx, ctx); err != nil {
-			return fmt.Errorf("fetch %v: %w", key, err)
-		}
-		return nil
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	needed, whole := context.WithCancel(ctx)
-	defer whole()
-	f.complete = whole
-	var wg sync.WaitGroup
-	for range f.workers {
-		wg.Go(func() {
-			if err := f.work(ctx, needed); err != nil {
-				cancel(err) // stop the other goroutines
-			}
-		})
-	}
-	wg.Wait()
-	if err := context.Cause(ctx); err != nil {
-		return fmt.Errorf("fetch %v: %w", key, err)
-	}
-	return nil
-}
-
-// fetch is the state of one call of Resume.
+// fetch is the state of one call of Size or Resume. Only the caller's goroutine uses it.
 type fetch struct {
 	client   *Client
-	key      Key
+	template request // a request without its range and its number
 	download *Download
 	to       []byte
-	workers  int
-	// complete is called when all ranges have arrived. It is nil if there is only one worker.
-	complete context.CancelFunc
-
-	mu sync.Mutex // guards the fields below
-	// wanted lists the ranges that are neither received nor in flight, in order. A node that is still receiving gets
+	patience time.Duration // see Client.resume
+	// wanted lists the ranges that are neither received nor requested, in order. A node that is still receiving gets
 	// them in that order too.
 	wanted []byteRange
-	// progress is when the fetch began, or when the latest range arrived.
-	progress time.Time
-	// missing is the number of ranges that have not arrived completely.
-	missing int
+	found  int64 // the total length, according to the remote node
+
+	calls    []openCall
+	ended    chan *call
+	failures []failures // by the index of the connection
+	silent   outage
 }
 
-func newFetch(c *Client, key Key, d *Download) *fetch {
-	f := &fetch{client: c, key: key, download: d, progress: time.Now()}
-	if f.to, f.wanted = d.missing(); len(f.wanted) == 0 { // empty data still needs one request, to check that it exists
-		f.wanted = []byteRange{{}}
+// openCall is a call, with the index of its connection.
+type openCall struct {
+	*call
+	index int
+}
+
+// failures counts how often the connections at one index have broken.
+type failures struct {
+	count  int
+	latest *conn
+}
+
+// run requests the wanted ranges, and waits for them.
+func (f *fetch) run(ctx context.Context) error {
+	c := f.client
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(c.root, func() { cancel(context.Cause(c.root)) })()
+	if err := context.Cause(c.root); err != nil {
+		return err
 	}
-	f.missing = len(f.wanted)
-	f.workers = min(c.cfg.Connections, f.missing)
-	return f
-}
-
-// work reads ranges until none is left to take. Each worker is responsible for the ranges that it has in flight, even
-// if its connection breaks.
-func (f *fetch) work(ctx, needed context.Context) error {
-	for f.left() > 0 {
-		if err := f.client.withConn(ctx, needed, f.read); err != nil {
-			return err
+	select {
+	case c.slots <- struct{}{}:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	if len(c.slots) == 1 {
+		c.speed.restart()
+	}
+	defer func() {
+		for _, x := range f.calls {
+			x.conn.cancel(x.call)
+		}
+		<-c.slots
+	}()
+	f.template.fetch = c.fetches.Add(1)
+	f.ended, f.failures = make(chan *call, rangesAhead*len(c.conns)), make([]failures, len(c.conns))
+	for began := time.Now(); len(f.wanted)+len(f.calls) > 0; {
+		f.request()
+		x, err := f.next(ctx, began)
+		if err == nil {
+			err = f.handle(ctx, x)
+		}
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
 	return nil
 }
 
-// read reads ranges over a connection until none is left, another caller waits for a connection, or the remote node
-// does not have a range yet. In the last case it gives up the connection too, because the remote node may be waiting
-// for another fetch of this client.
-func (f *fetch) read(cn *conn) error {
-	var asked []byteRange // the next range is requested while the current one arrives
-	defer func() { f.requeue(asked) }()
-	early := false
-	for received := false; ; received = true {
-		for len(asked) < 2 && !early && (!received || f.client.waiting.Load() == 0) {
-			s, ok := f.take(len(asked) > 0)
-			if !ok {
-				break
+// request starts as many calls as the connections take.
+func (f *fetch) request() {
+	open := make([]int, len(f.failures))
+	for _, x := range f.calls {
+		open[x.index]++
+	}
+	for len(f.wanted) > 0 {
+		x := &call{request: f.template, download: f.download, to: f.to, ended: f.ended, left: f.wanted[0]}
+		x.byteRange = x.left
+		i := f.client.start(x, open)
+		if i < 0 {
+			return
+		}
+		open[i]++
+		f.calls, f.wanted = append(f.calls, openCall{x, i}), f.wanted[1:]
+	}
+}
+
+// next waits for a call to end.
+func (f *fetch) next(ctx context.Context, began time.Time) (openCall, error) {
+	for {
+		var check <-chan time.Time
+		if f.patience > 0 {
+			silence := min(time.Since(began), time.Since(f.client.heard()))
+			if silence >= f.patience {
+				return openCall{}, ErrNotYet
 			}
-			asked = append(asked, s)
-			if err := cn.ask(f.request(s)); err != nil {
-				return err
-			}
+			check = time.After(f.patience - silence)
 		}
-		if len(asked) == 0 {
-			return f.checkProgress(early)
+		select {
+		case ended := <-f.ended:
+			i := slices.IndexFunc(f.calls, func(x openCall) bool { return x.call == ended })
+			x := f.calls[i]
+			f.calls = slices.Delete(f.calls, i, i+1)
+			return x, nil
+		case <-ctx.Done():
+			return openCall{}, context.Cause(ctx)
+		case <-check:
 		}
-		s := asked[0]
-		_, got, err := cn.receive(f.request(s), f.to[s.offset:s.offset+s.length])
-		f.download.add(s.offset, got)
-		switch {
-		case err == nil:
-			f.arrived()
-		case errors.Is(err, ErrNotYet):
-			early = true
-			f.requeue(asked[:1])
-		default:
-			asked[0] = byteRange{offset: s.offset + int64(got), length: s.length - int64(got)}
-			return err
+	}
+}
+
+// handle handles the end of a call. It returns an error if the fetch must fail.
+func (f *fetch) handle(ctx context.Context, x openCall) error {
+	failed := &f.failures[x.index]
+	if x.err == nil {
+		f.found, failed.count, f.silent = x.found, 0, outage{}
+		return nil
+	}
+	i, _ := slices.BinarySearchFunc(f.wanted, x.left, func(a, b byteRange) int {
+		return cmp.Compare(a.offset, b.offset)
+	})
+	f.wanted = slices.Insert(f.wanted, i, x.left)
+	if failed.latest == x.conn { // Another call has already reported the end of that connection.
+		return nil
+	}
+	failed.latest = x.conn
+	broken, ok := errors.AsType[*brokenError](x.err)
+	switch {
+	case f.silent.tolerates(x.err, f.client.cfg.Outage):
+		return pause(ctx, pauseMax)
+	case !ok:
+		return x.err
+	case broken.stale: // It is not counted, because the next connection is a new one.
+		return nil
+	}
+	switch failed.count++; failed.count {
+	case 1:
+		return nil
+	case failuresMax:
+		return fmt.Errorf("%w, %d times: %w", ErrDisconnected, failuresMax, broken.cause)
+	default:
+		return pause(ctx, backoff.Delay(pauseFirst, pauseMax, failed.count-1))
+	}
+}
+
+// outage is the period since a request first got no answer.
+type outage struct{ since time.Time }
+
+// tolerates reports whether an error may be due to an outage that has lasted for less than limit.
+func (o *outage) tolerates(err error, limit time.Duration) bool {
+	for _, silent := range []error{
+		ErrStalled, context.DeadlineExceeded, os.ErrDeadlineExceeded, syscall.ETIMEDOUT, syscall.EHOSTUNREACH,
+		syscall.ENETUNREACH,
+	} {
+		if !errors.Is(err, silent) {
+			continue
 		}
-		asked = asked[1:]
+		if o.since.IsZero() {
+			o.since = time.Now()
+		}
+		return time.Since(o.since) < limit
 	}
+	return false
 }
 
-// checkProgress returns ErrNotYet if the remote node has just lacked a range, and has sent none for notYetMax.
-func (f *fetch) checkProgress(early bool) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if early && time.Since(f.progress) > notYetMax {
-		return ErrNotYet
-	}
-	return nil
-}
-
-func (f *fetch) request(s byteRange) request {
-	return request{op: askRange, key: f.key, byteRange: s, size: int64(len(f.to))}
-}
-
-// left returns the number of ranges that are neither received nor in flight.
-func (f *fetch) left() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return len(f.wanted)
-}
-
-// take returns the next range to request. With ahead, it returns one only if enough ranges remain for all workers.
-func (f *fetch) take(ahead bool) (byteRange, bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if left := len(f.wanted); left == 0 || ahead && left < f.workers {
-		return byteRange{}, false
-	}
-	s := f.wanted[0]
-	f.wanted = f.wanted[1:]
-	return s, true
-}
-
-// requeue puts back ranges that did not arrive.
-func (f *fetch) requeue(s []byteRange) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, r := range s {
-		i, _ := slices.BinarySearchFunc(f.wanted, r, func(a, b byteRange) int {
-			return cmp.Compare(a.offset, b.offset)
-		})
-		f.wanted = slices.Insert(f.wanted, i, r)
-	}
-}
-
-// arrived counts a range that has arrived completely.
-func (f *fetch) arrived() {
-	f.mu.Lock()
-	f.missing--
-	f.progress = time.Now()
-	whole := f.missing == 0 && f.complete != nil
-	f.mu.Unlock()
-	if whole {
-		f.complete()
-	}
+// pause sleeps for about d, unless ctx is cancelled first.
+func pause(ctx context.Context, d time.Duration) error {
+	sleep(ctx, d/2+rand.N(d)) //nolint:gosec // it only keeps nodes from trying at the same time
+	return context.Cause(ctx)
 }

@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	requestBytes = 48
-	answerBytes  = 16
+	// RequestBytes is the length of a request.
+	RequestBytes = 56
+	answerBytes  = 20
 	// rangeMax bounds how long a source is in use for one request.
 	rangeMax  = 64 << 20
 	reasonMax = 1 << 10
@@ -27,8 +28,9 @@ const (
 	askSize  op = 1
 	askRange op = 2
 	// On the wire, these replace askRange if the key has a stamp.
-	askStamped op = 3
-	askRelayed op = 4
+	askStamped    op = 3
+	askRelayed    op = 4
+	cancelRequest op = 5
 )
 
 // request is a request from a Client.
@@ -38,12 +40,16 @@ type request struct {
 	byteRange
 	// size is the total length that the client expects.
 	size int64
+	// number identifies the request on its connection, and fetch is the same for all ranges of one fetch.
+	number, fetch uint32
 }
 
 // byteRange is a range of bytes.
 type byteRange struct{ offset, length int64 }
 
-func (r request) encode(b *[requestBytes]byte) {
+// appendTo appends the encoded request to a buffer.
+func (r request) appendTo(buffer []byte) []byte {
+	var b [RequestBytes]byte
 	b[0], b[1], b[2], b[3] = byte(r.op), byte(r.key.Kind), 0, 0
 	switch {
 	case r.key.Stamp != 0 && r.key.Relay:
@@ -55,18 +61,22 @@ func (r request) encode(b *[requestBytes]byte) {
 	binary.LittleEndian.PutUint64(b[24:], uint64(r.offset))
 	binary.LittleEndian.PutUint64(b[32:], uint64(r.length)|uint64(r.key.Stamp)<<32)
 	binary.LittleEndian.PutUint64(b[40:], uint64(r.size))
+	binary.LittleEndian.PutUint32(b[48:], r.number)
+	binary.LittleEndian.PutUint32(b[52:], r.fetch)
+	return append(buffer, b[:]...)
 }
 
 // decodeRequest decodes a request and checks that its range is within its size. An error wraps errMalformed.
-func decodeRequest(b *[requestBytes]byte) (request, error) {
+func decodeRequest(b *[RequestBytes]byte) (request, error) {
 	r := request{op: op(b[0]), key: Key{Kind: Kind(b[1]), ID: [20]byte(b[4:24])}}
+	r.number, r.fetch = binary.LittleEndian.Uint32(b[48:]), binary.LittleEndian.Uint32(b[52:])
 	offset, length, size := binary.LittleEndian.Uint64(b[24:]), binary.LittleEndian.Uint64(b[32:]),
 		binary.LittleEndian.Uint64(b[40:])
 	if stamp := uint32(length >> 32); stamp != 0 && (r.op == askStamped || r.op == askRelayed) {
 		r.op, r.key.Stamp, r.key.Relay, length = askRange, stamp, r.op == askRelayed, uint64(uint32(length))
 	}
 	switch {
-	case r.op != askSize && r.op != askRange:
+	case r.op != askSize && r.op != askRange && r.op != cancelRequest:
 		return r, fmt.Errorf("%w request: it asks for %d, which is neither a length nor a range", errMalformed, r.op)
 	case r.key.Kind < KindObject || r.key.Kind > KindCheckpoint:
 		return r, fmt.Errorf("%w request: unknown kind %d", errMalformed, r.key.Kind)
@@ -93,38 +103,45 @@ const (
 	statusFailed    status = 4
 	statusMalformed status = 5
 	statusNotYet    status = 6
+	statusHeartbeat status = 7
 )
 
-// answer is the header that precedes the bytes of a range, or reports why there are none.
+// answer is the header that precedes a piece of a range, or reports why there is none.
 type answer struct {
 	status status
-	reason string
+	number uint32
 	size   int64
+	// length is the number of bytes that follow. They are the piece, or else the reason.
+	length int
+	reason string
 }
 
-// appendTo appends the encoded answer to b. It truncates a reason that is too long.
+// appendTo appends the encoded answer and its reason to b. It truncates a reason that is too long.
 func (a answer) appendTo(b []byte) []byte {
 	reason := a.reason
 	if len(reason) > reasonMax {
 		reason = strings.ToValidUTF8(reason[:reasonMax], "")
 	}
+	if a.status != statusOK {
+		a.length = len(reason)
+	}
 	b = append(b, byte(a.status), 0, 0, 0)
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(reason)))
+	b = binary.LittleEndian.AppendUint32(b, uint32(a.length))
 	b = binary.LittleEndian.AppendUint64(b, uint64(a.size))
+	b = binary.LittleEndian.AppendUint32(b, a.number)
 	return append(b, reason...)
 }
 
-// decodeAnswer decodes an answer's header, and returns the length of the reason that follows. An error wraps
-// errMalformed.
-func decodeAnswer(b *[answerBytes]byte) (a answer, reason int, err error) {
-	a.status = status(b[0])
-	n, size := binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:])
-	if a.status < statusOK || a.status > statusNotYet || b[1]|b[2]|b[3] != 0 || n > reasonMax || size > sizeMax ||
-		a.status == statusOK && n != 0 {
-		return a, 0, fmt.Errorf("%w answer: %x", errMalformed, b[:])
+// decodeAnswer decodes an answer's header. An error wraps errMalformed.
+func decodeAnswer(b *[answerBytes]byte) (answer, error) {
+	a := answer{status: status(b[0]), number: binary.LittleEndian.Uint32(b[16:])}
+	length, size := binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint64(b[8:])
+	if a.status < statusOK || a.status > statusHeartbeat || b[1]|b[2]|b[3] != 0 || size > sizeMax ||
+		length > pieceBytes || a.status != statusOK && length > reasonMax {
+		return a, fmt.Errorf("%w answer: %x", errMalformed, b[:])
 	}
-	a.size = int64(size)
-	return a, int(n), nil
+	a.size, a.length = int64(size), int(length)
+	return a, nil
 }
 
 // err converts the answer's status to an error, which is nil for statusOK.
@@ -138,7 +155,7 @@ func (a answer) err(expected int64) error {
 		return fmt.Errorf("%w: %d bytes, expected %d", ErrSize, a.size, expected)
 	case statusNotYet:
 		return ErrNotYet
-	case statusFailed, statusMalformed:
+	case statusFailed, statusMalformed, statusHeartbeat:
 	}
 	return fmt.Errorf("%w: %s", ErrRefused, a.reason)
 }

@@ -16,16 +16,15 @@ func FuzzRequest(f *testing.F) {
 			byteRange: byteRange{offset: 4 << 20, length: 1},
 			size:      4<<20 + 1,
 		},
-		{op: askRange, key: object(1)},
+		{op: askRange, key: object(1), number: 7, fetch: 3},
+		{op: cancelRequest, key: object(0), number: 7},
 	} {
-		var b [requestBytes]byte
-		r.encode(&b)
-		f.Add(b[:])
+		f.Add(r.appendTo(nil))
 	}
-	f.Add(bytes.Repeat([]byte{0xff}, requestBytes))
-	f.Add(append([]byte{2, 1}, bytes.Repeat([]byte{0x7f}, requestBytes)...))
+	f.Add(bytes.Repeat([]byte{0xff}, RequestBytes))
+	f.Add(append([]byte{2, 1}, bytes.Repeat([]byte{0x7f}, RequestBytes)...))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var b, again [requestBytes]byte
+		var b [RequestBytes]byte
 		copy(b[:], data)
 		r, err := decodeRequest(&b)
 		if err != nil {
@@ -37,7 +36,7 @@ func FuzzRequest(f *testing.F) {
 		if r.offset < 0 || r.length < 0 || r.length > rangeMax || r.offset+r.length > r.size || r.size > sizeMax {
 			t.Errorf("%x: a range out of bounds: %+v", b, r)
 		}
-		if r.encode(&again); again != b {
+		if again := r.appendTo(nil); !bytes.Equal(again, b[:]) {
 			t.Errorf("%x became %x", b, again)
 		}
 	})
@@ -50,15 +49,18 @@ func FuzzAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var b [answerBytes]byte
 		copy(b[:], data)
-		a, n, err := decodeAnswer(&b)
+		a, err := decodeAnswer(&b)
 		if err != nil {
 			if !errors.Is(err, errMalformed) {
 				t.Errorf("%x: %v", b, err)
 			}
 			return
 		}
-		a.reason = strings.Repeat("x", n)
-		if again := a.appendTo(nil); !bytes.Equal(again[:answerBytes], b[:]) || len(again) != answerBytes+n {
+		if a.status != statusOK {
+			a.reason = strings.Repeat("x", a.length)
+		}
+		again := a.appendTo(nil)
+		if !bytes.Equal(again[:answerBytes], b[:]) || len(again) != answerBytes+len(a.reason) {
 			t.Errorf("%x became %x", b, again)
 		}
 	})
@@ -67,8 +69,8 @@ func FuzzAnswer(f *testing.F) {
 func TestLongReasonsAreCut(t *testing.T) {
 	t.Parallel()
 	b := answer{status: statusFailed, reason: strings.Repeat("ü", reasonMax)}.appendTo(nil)
-	a, n, err := decodeAnswer((*[answerBytes]byte)(b))
-	if err != nil || a.status != statusFailed || n != reasonMax || len(b) != answerBytes+n {
-		t.Errorf("%d bytes of %d: %v", n, len(b), err)
+	a, err := decodeAnswer((*[answerBytes]byte)(b))
+	if err != nil || a.status != statusFailed || a.length != reasonMax || len(b) != answerBytes+a.length {
+		t.Errorf("%d bytes of %d: %v", a.length, len(b), err)
 	}
 }

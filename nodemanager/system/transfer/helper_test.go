@@ -134,7 +134,7 @@ func (n *node) dial(ctx context.Context) (net.Conn, error) {
 
 // client returns a Client of the node that ends with the test.
 func (n *node) client(cfg Config) *Client {
-	c := NewClient(n.dial, cfg)
+	c := NewClient(n.t.Context(), n.dial, cfg)
 	n.t.Cleanup(func() {
 		if err := c.Close(); err != nil {
 			n.t.Error(err)

@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,169 +9,276 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
-// piece is a buffer for an answer's header and the bytes that follow it, which are sent in one write.
-type piece [answerBytes + pieceBytes]byte
+// answeringMax is how many requests of a connection are answered at a time. It is more than a Client has open, because
+// a request that the client regards as over takes a moment to end.
+const answeringMax = 2 * fetchesMax * rangesAhead
 
-var pieces = sync.Pool{New: func() any { return new(piece) }}
-
-// sealedPiece is a buffer for a piece after encryption. TLS records are slightly longer than their content.
-type sealedPiece [answerBytes + pieceBytes + pieceBytes/64]byte
-
-var sealedPieces = sync.Pool{New: func() any { return new(sealedPiece) }}
-
-// Serve answers a remote node's requests until the connection ends, and then closes it. It calls find for each request,
-// one at a time. The context of find is cancelled when the client must get an answer, and find then returns the
-// context's cause. Serve returns an error for a fault of the remote node or of a source, and nil if the connection
-// simply ended.
+// Serve answers a remote node's requests until the connection ends, and then closes it. It calls find from many
+// goroutines, at least once for each request. The context of find is cancelled when the client must get an answer, and
+// find then returns the context's cause. Serve returns an error for a fault of the remote node, and nil if the
+// connection simply ended. All sources are closed by then.
 func Serve(nc net.Conn, find func(context.Context, Key) (Source, error)) error {
-	s := server{nc: nc, find: find, queue: tlsbatch.Of(nc)}
-	for {
-		if err := s.next(); err != nil {
-			hangUp(nc)
-			if isDisconnect(err) {
-				return nil
-			}
-			return fmt.Errorf("serve %v: %w", nc.RemoteAddr(), err)
-		}
+	s := server{
+		find: find, out: sender{nc: nc, queue: tlsbatch.Of(nc), writing: make(chan struct{}, 1)}, began: time.Now(),
+		slots: make(chan struct{}, answeringMax), open: make(map[uint32]context.CancelFunc),
 	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var err error
+	for err == nil {
+		err = s.next(ctx, nc)
+	}
+	cancel()
+	hangUp(nc)
+	s.running.Wait()
+	if errors.Is(err, net.ErrClosed) { // A write that fails closes the connection.
+		err = cmp.Or(s.out.failed, err)
+	}
+	if isDisconnect(err) {
+		return nil
+	}
+	return fmt.Errorf("serve %v: %w", nc.RemoteAddr(), err)
 }
 
-// isDisconnect reports whether an error only means that the connection has ended, because the remote node died, closed
-// it or abandoned its request.
+// isDisconnect reports whether an error only means that the connection has ended, because the remote node died or
+// closed it.
 func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) ||
 		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// hangUp closes a connection at once. The Close method of TLS would first send an alert, which blocks if the peer is
-// not reading.
-func hangUp(nc net.Conn) {
-	if t, ok := nc.(interface{ NetConn() net.Conn }); ok {
-		_ = t.NetConn().Close() // the connection is unusable even if this fails
-	}
-	_ = nc.Close()
-}
-
-// server answers the requests on one connection. It reads the next request only after it has answered the previous one,
-// so it queues none itself.
+// server answers the requests on one connection, each in a goroutine of its own.
 type server struct {
-	nc   net.Conn
-	find func(context.Context, Key) (Source, error)
-	// queue is the transport underneath nc, or nil. It sends many TLS records in one system call instead of one call
-	// per 16 KiB, which saves 5 to 15% of the CPU time of a large transfer.
-	queue *tlsbatch.Queue
+	find    func(context.Context, Key) (Source, error)
+	out     sender
+	turns   turns
+	running sync.WaitGroup
+	slots   chan struct{} // has an element for each request that is being answered
+	began   time.Time
+	sentAt  atomic.Int64 // when the latest piece was sent, as the time since began
+
+	mu      sync.Mutex                    // guards the fields below
+	open    map[uint32]context.CancelFunc // the requests that are being answered, by number
+	beating bool                          // a goroutine sends heartbeats
 }
 
-// next answers one request.
-func (s *server) next() error {
-	var b [requestBytes]byte
-	if err := s.nc.SetReadDeadline(time.Now().Add(idleMax)); err != nil {
+// next reads one request, and starts to answer it.
+func (s *server) next(ctx context.Context, nc net.Conn) error {
+	var b [RequestBytes]byte
+	if err := nc.SetReadDeadline(time.Now().Add(idleMax)); err != nil {
 		return err
 	}
-	if _, err := io.ReadFull(s.nc, b[:]); err != nil {
-		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return io.EOF // the connection has been idle for too long
-		}
+	switch n, err := io.ReadFull(nc, b[:]); {
+	case errors.Is(err, os.ErrDeadlineExceeded) && n == 0 && len(s.slots) > 0:
+		return nil
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return io.EOF // the connection has been idle for too long
+	case err != nil:
 		return err
 	}
 	r, err := decodeRequest(&b)
 	if err != nil {
-		return errors.Join(err, s.reply(answer{status: statusMalformed, reason: err.Error()}))
+		a := answer{status: statusMalformed, number: r.number, reason: err.Error()}
+		return errors.Join(err, s.out.send(a.appendTo(nil)))
 	}
+	if r.op == cancelRequest {
+		s.end(r.number)
+		return nil
+	}
+	s.slots <- struct{}{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.beating {
+		s.beating = true
+		s.running.Go(func() { s.beat(ctx) })
+	}
+	wanted, cancel := context.WithCancel(ctx)
+	s.open[r.number] = cancel
+	s.running.Go(func() {
+		if err := s.answer(wanted, r); err != nil && wanted.Err() == nil {
+			_ = s.out.send(refusal(r, err).appendTo(nil)) // Serve reports a failed write.
+		}
+		s.end(r.number)
+		<-s.slots
+	})
+	return nil
+}
+
+// end stops answering a request, if it is still open.
+func (s *server) end(number uint32) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if cancel := s.open[number]; cancel != nil {
+		cancel()
+		delete(s.open, number)
+	}
+}
+
+// beat sends heartbeats until no request is open. It sends none while a request has the turn, so a disk that hangs
+// looks like a stall to the client.
+func (s *server) beat(ctx context.Context) {
+	t := s.turns.of(nil)
+	for beating := true; beating; {
+		before := s.out.written.Load()
+		if !sleep(ctx, heartbeatInterval) {
+			return
+		}
+		s.mu.Lock()
+		s.beating = len(s.open) > 0
+		beating = s.beating
+		s.mu.Unlock()
+		if beating && s.out.written.Load() == before && t.try() {
+			_ = s.out.send(answer{status: statusHeartbeat}.appendTo(nil)) // Serve reports a failed write.
+			t.release()
+		}
+	}
+}
+
+// sizeError means that the data has this length, which is not the expected one.
+type sizeError int64
+
+func (sizeError) Error() string { return ErrSize.Error() }
+
+// refusal returns the answer that ends a request with an error.
+func refusal(r request, err error) answer {
+	a := answer{number: r.number}
+	switch size, differs := errors.AsType[sizeError](err); {
+	case differs:
+		a.status, a.size = statusSize, int64(size)
+	case errors.Is(err, ErrGone):
+		a.status = statusGone
+	case errors.Is(err, ErrNotYet):
+		a.status = statusNotYet
+	default:
+		a.status, a.reason = statusFailed, err.Error()
+	}
+	return a
+}
+
+// source finds the data of a request.
+func (s *server) source(ctx context.Context, r request) (Source, error) {
 	limit, cause := stallTimeout, context.DeadlineExceeded
 	if r.key.Stamp != 0 {
 		limit, cause = notYetAfter, ErrNotYet
 	}
-	ctx, cancel := context.WithTimeoutCause(context.Background(), limit, cause)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, cause)
 	defer cancel()
 	source, err := s.find(ctx, r.key)
+	switch {
+	case err != nil:
+		return Source{}, err
+	case r.op == askRange && r.size != source.Size:
+		source.release()
+		return Source{}, sizeError(source.Size)
+	}
+	return source, nil
+}
+
+// answer sends all pieces of a request, or returns the error with which the request ends.
+func (s *server) answer(ctx context.Context, r request) error {
+	source, err := s.source(ctx, r)
 	if err != nil {
-		return s.reply(refusal(err))
-	}
-	if source.Close != nil {
-		defer source.Close()
-	}
-	switch {
-	case r.op == askSize:
-		return s.reply(answer{status: statusOK, size: source.Size})
-	case r.size != source.Size:
-		return s.reply(answer{status: statusSize, size: source.Size})
-	case source.Await != nil:
-		if err := source.Await(ctx, r.offset, r.length); err != nil {
-			return s.reply(refusal(err))
-		}
-	}
-	return s.send(r, source)
-}
-
-func refusal(err error) answer {
-	switch {
-	case errors.Is(err, ErrGone):
-		return answer{status: statusGone}
-	case errors.Is(err, ErrNotYet):
-		return answer{status: statusNotYet}
-	default:
-		return answer{status: statusFailed, reason: err.Error()}
-	}
-}
-
-// reply sends an answer that has no data.
-func (s *server) reply(a answer) error { return s.write(a.appendTo(nil)) }
-
-// write sends b. It fails if the remote node does not accept it within stallTimeout.
-func (s *server) write(b []byte) error {
-	if err := s.nc.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
 		return err
 	}
-	if s.queue == nil {
-		return writeAll(s.nc, b)
+	defer source.release()
+	if r.length == 0 {
+		return s.out.send(answer{status: statusOK, number: r.number, size: source.Size}.appendTo(nil))
 	}
-	buffer, _ := sealedPieces.Get().(*sealedPiece)
-	defer sealedPieces.Put(buffer)
-	s.queue.Hold() // a request has arrived, so the handshake is complete
-	if own := s.queue.Take(buffer[:0]); len(own) > 0 {
-		if err := writeAll(s.queue.Conn, own); err != nil {
+	t := s.turns.of(&r)
+	defer t.release()
+	for left := r.byteRange; left.length > 0; {
+		n, err := s.awaitBytes(ctx, source, left, t)
+		switch {
+		case err != nil:
+			return err
+		case left != r.byteRange:
+			err = t.await(ctx)
+		case !t.try():
+			// The first turn may be far off. The node can spill or free the value meanwhile.
+			source.release()
+			if err := t.await(ctx); err != nil {
+				return err
+			}
+			if source, err = s.source(ctx, r); err != nil {
+				return err
+			}
+			continue
+		}
+		n = min(n, pieceBytes)
+		if err == nil {
+			err = s.sendPiece(r, source, byteRange{offset: left.offset, length: n})
+		}
+		if err != nil {
 			return err
 		}
+		left = byteRange{offset: left.offset + n, length: left.length - n}
 	}
-	if err := writeAll(s.nc, b); err != nil {
-		return err
-	}
-	return writeAll(s.queue.Conn, s.queue.Take(nil))
+	return nil
 }
 
-func writeAll(w io.Writer, b []byte) error {
-	_, err := w.Write(b)
+// awaitBytes returns how many bytes at the start of a part can be read. If it must wait for them, it releases the turn.
+func (s *server) awaitBytes(ctx context.Context, source Source, part byteRange, t *turn) (int64, error) {
+	if source.download == nil {
+		return part.length, nil
+	}
+	for {
+		n, w, err := source.download.available(part)
+		if w == nil {
+			return n, err
+		}
+		t.release()
+		if err := s.awaitArrival(ctx, w); err != nil {
+			source.download.forget(w)
+			return 0, err
+		}
+	}
+}
+
+// awaitArrival waits until the bytes of a waiter have arrived, or returns ErrNotYet.
+func (s *server) awaitArrival(ctx context.Context, w *waiter) error {
+	since := time.Since(s.began)
+	for {
+		end := min(max(since, time.Duration(s.sentAt.Load()))+notYetAfter, since+notYetMax)
+		left := end - time.Since(s.began)
+		if left <= 0 {
+			return ErrNotYet
+		}
+		select {
+		case <-w.ready:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(left):
+		}
+	}
+}
+
+// sendPiece sends a part of a request's range.
+func (s *server) sendPiece(r request, source Source, part byteRange) error {
+	p, _ := pieces.Get().(*piece)
+	defer pieces.Put(p)
+	answer{status: statusOK, number: r.number, size: source.Size, length: int(part.length)}.appendTo(p[:0])
+	filled := p[:answerBytes+part.length]
+	if got, err := source.File.ReadAt(filled[answerBytes:], source.Offset+part.offset); int64(got) < part.length {
+		return fmt.Errorf("read %v: %w", r.key, err)
+	}
+	err := s.out.send(filled)
+	s.sentAt.Store(int64(time.Since(s.began)))
 	return err
 }
 
-// send answers with a range. It reads the first piece before it sends the header, so that an unreadable source causes
-// an error answer instead of a broken connection.
-func (s *server) send(r request, source Source) error {
-	p, _ := pieces.Get().(*piece)
-	defer pieces.Put(p)
-	before := len(answer{status: statusOK, size: source.Size}.appendTo(p[:0]))
-	for done := int64(0); ; before = 0 {
-		n := min(r.length-done, pieceBytes)
-		filled := p[:before+int(n)]
-		if got, err := source.File.ReadAt(filled[before:], source.Offset+r.offset+done); int64(got) < n {
-			err = fmt.Errorf("read %v: %w", r.key, err)
-			if done == 0 {
-				return s.reply(refusal(err))
-			}
-			return err
-		}
-		if err := s.write(filled); err != nil {
-			return err
-		}
-		if done += n; done == r.length {
-			return nil
-		}
+// sleep waits for d. It returns false if ctx is cancelled first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }

@@ -1,40 +1,44 @@
-// Package transfer copies large objects, and the executables and directory snapshots of jobs, from one node to another.
+// Package transfer copies large objects, programs, directory snapshots and checkpoints from one node to another.
 //
-// It deals only with connections, keys, files and memory. It does not know who needs an object or for how long. A node
-// calls Serve on every transfer connection that another node opens, and has one Client for each node that it reads
-// from. The connections use crypto/tls and carry nothing else, so a large value never delays a message.
+// It deals only with connections, keys, files and memory. It does not know who needs an object, or which node is its
+// best source. A node calls Serve on every transfer connection that another node opens, and has one Client for each
+// node that it reads from. The connections carry nothing else, so a large value never delays a message.
+//
+// Many requests share a connection. The server answers them in pieces, and chooses the request for each piece. So a
+// short value passes long ones, and a value that the server is still receiving delays no other.
 //
 // On a fast network, the TLS cipher limits a transfer: encrypting and decrypting take more CPU time than sending and
-// receiving. BenchmarkGigabyte measures both.
+// receiving. BenchmarkGigabyte measures both. A Client therefore opens further connections once the first proves fast.
 //
 // # Format
 //
-// The node that opened the connection sends requests, and the remote node answers them in order. Numbers are
-// little-endian.
+// The node that opened the connection sends requests. Numbers are little-endian.
 //
-//	request  0  op        1: get the length, 2: send a range, 3: send a range of a stamped object, 4: like 3, and relay it
+//	request  0  op        1: get the length, 2: send a range, 3: send a range of stamped data, 4: like 3, and relay it,
+//	                      5: cancel the request with this number
 //	         1  kind      1: an object, 2: the executable of a job, 3: a snapshot, 4: a checkpoint
 //	         2  zero      2 bytes
 //	         4  id        20 bytes; a shorter id is padded with zeros
 //	        24  offset    8 bytes, first byte of the range
 //	        32  length    4 bytes, length of the range; at most 64 MiB
-//	        36  stamp     4 bytes; 0 exactly for ops 1 and 2
+//	        36  stamp     4 bytes; not 0 exactly for ops 3 and 4
 //	        40  size      8 bytes, expected total length; offset, length and size are 0 for op 1
+//	        48  number    4 bytes, which the answers repeat
+//	        52  fetch     4 bytes, the same for all ranges of one fetch, and larger for a later fetch
 //
-//	answer   0  status    1: OK, 2: gone, 3: wrong size, 4: read failed, 5: malformed request, 6: not yet (only for ops 3 and 4)
+//	answer   0  status    1: OK, 2: gone, 3: wrong size, 4: read failed, 5: malformed request, 6: not yet, 7: heartbeat
 //	         1  zero      3 bytes
-//	         4  reason    4 bytes, length of the error text that follows; 0 with status 1, and at most 1 KiB
+//	         4  length    4 bytes, the number of bytes that follow: at most 256 KiB with status 1, and otherwise 1 KiB
 //	         8  size      8 bytes, total length; set with status 1 and 3
-//	        16  the error text, or the bytes of the range
+//	        16  number    4 bytes, that of the request
+//	        20  the next bytes of the range, or the error text
 //
-// The server closes the connection after a malformed request, and when a source fails in the middle of a range.
-//
-// With ops 3 and 4, the server may itself still be receiving the object. If the range does not arrive there soon, the
-// server answers "not yet", and the client asks again. A wait for a live node therefore never looks like a stall.
+// A request ends with the last byte of its range, or with a status from 2 to 6. The server closes the connection after
+// a malformed request. While requests are open and it has nothing to send, it sends heartbeats. A wait for a live node
+// therefore never looks like a stall.
 package transfer
 
 import (
-	"context"
 	"encoding/hex"
 	"errors"
 	"io"
@@ -44,16 +48,24 @@ import (
 const (
 	// stallTimeout is how long a remote node may go without sending or accepting data while a transfer waits for it.
 	stallTimeout = 10 * time.Second
-	// notYetAfter is how long a server waits for a range of a stamped object before it answers "not yet". The request
-	// occupies one of the client's few connections for that time.
-	notYetAfter = 100 * time.Millisecond
-	// notYetMax is how long a client accepts only that answer before it returns ErrNotYet, so that its caller can look
-	// for a better source. It is short, because an outdated list of copies can make two nodes wait for each other.
-	notYetMax = 5 * time.Second
+	// heartbeatInterval is how often a server shows that it is alive while it has nothing to send.
+	heartbeatInterval = 250 * time.Millisecond
+	// notYetAfter is how long a request waits for bytes that the server lacks, if the connection carries no other bytes
+	// either. The answer is then "not yet", so that the reader can look for a better source. The time is short, because
+	// an outdated list of copies can make two nodes wait for each other.
+	notYetAfter = 5 * time.Second
+	// notYetMax is how long such a request waits while the connection carries the bytes of other requests.
+	notYetMax = time.Minute
 	// idleMax is how long a server keeps an unused connection open. It is longer than a Client keeps one.
 	idleMax = 5 * time.Minute
-	// pieceBytes is how much is read and encrypted at a time. It fits into a core's cache.
+	// pieceBytes is the most that is read and encrypted at a time. It fits into a core's cache.
 	pieceBytes = 256 << 10
+	// relayBytes is the least that a node passes on while it is still receiving. Each relay delays a value by that much.
+	relayBytes = 32 << 10
+	// fetchesMax is how many fetches a Client runs at a time. Further callers wait.
+	fetchesMax = 1024
+	// rangesAhead is how many ranges a fetch requests on one connection, so that it never waits for a round trip.
+	rangesAhead = 2
 )
 
 var (
@@ -69,7 +81,7 @@ var (
 	ErrDisconnected = errors.New("the connection to the remote node failed")
 	// ErrStalled means that the remote node has sent nothing for ten seconds.
 	ErrStalled = errors.New("the remote node sent nothing")
-	// ErrNotYet means that the remote node answers, but has itself been waiting for the data for a minute.
+	// ErrNotYet means that the remote node answers, but has itself been waiting for the data for a long time.
 	ErrNotYet = errors.New("the remote node is still waiting for the data")
 	// ErrClosed means that the Client was closed.
 	ErrClosed = errors.New("the client is closed")
@@ -92,18 +104,24 @@ const (
 
 // String returns the name of the kind for messages.
 func (k Kind) String() string {
-	if k == KindExecutable {
+	switch k {
+	case KindExecutable:
 		return "executable of job"
+	case KindSnapshot:
+		return "snapshot"
+	case KindCheckpoint:
+		return "checkpoint"
+	default:
+		return "object"
 	}
-	return "object"
 }
 
 // Key names the data to transfer.
 type Key struct {
 	Kind Kind
 	ID   [20]byte
-	// Stamp identifies the bytes of an object, which may have had other values under the same id. If it is 0, the
-	// remote node sends the value that it has.
+	// Stamp identifies the bytes, because the same id may have named other bytes before. If it is 0, the remote node
+	// sends the complete data that it has.
 	Stamp uint32
 	// Relay asks the remote node to pull a stamped object that it does not have. Without a stamp, it always does that.
 	Relay bool
@@ -123,8 +141,16 @@ type Source struct {
 	File   io.ReaderAt
 	Offset int64
 	Size   int64
-	// Await, if it is not nil, waits until a range of the data can be read. Its offset does not include Offset.
-	Await func(ctx context.Context, offset, length int64) error
 	// Close, if it is not nil, is called when the source is no longer needed. The data may move afterwards.
 	Close func()
+
+	download *Download // nil if all bytes are there
+}
+
+// release calls Close, at most once.
+func (s *Source) release() {
+	if s.Close != nil {
+		s.Close()
+	}
+	s.Close = nil
 }

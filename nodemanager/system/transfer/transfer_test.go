@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -115,7 +114,7 @@ func TestMalformedRequestEndsTheConnectionWithAReason(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer nc.Close() //nolint:errcheck // the other side has ended it
-	if _, err := nc.Write(bytes.Repeat([]byte{7}, requestBytes)); err != nil {
+	if _, err := nc.Write(bytes.Repeat([]byte{7}, RequestBytes)); err != nil {
 		t.Fatal(err)
 	}
 	all, err := io.ReadAll(nc)
@@ -147,24 +146,20 @@ func TestMissingBytesAreFetchedOverAnotherConnection(t *testing.T) {
 	for _, connections := range []int{1, 4} {
 		var left atomic.Int64
 		left.Store(int64(len(want)) / 2)
-		var asked atomic.Int32
 		n := (&node{
-			wrap: func(nc net.Conn) net.Conn { return fragile{nc, &left} },
-			find: func(ctx context.Context, k Key) (Source, error) {
-				asked.Add(1)
-				return has(map[byte][]byte{0: want})(ctx, k)
-			},
+			wrap: func(nc net.Conn) net.Conn { return fragile{nc, &left} }, find: has(map[byte][]byte{0: want}),
 		}).start(t)
-		got := make([]byte, len(want))
-		if err := n.client(Config{Connections: connections}).Fetch(t.Context(), object(0), got); err != nil {
+		got, received := make([]byte, len(want)), new(atomic.Uint64)
+		d := NewDownload(int64(len(want)), received)
+		d.Into(got)
+		if err := n.client(Config{Connections: connections}).Resume(t.Context(), object(0), d); err != nil {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(got, want) {
 			t.Error("bytes are others than those that were sent")
 		}
-		// six ranges, the one that broke off, and the one that was asked for behind it
-		if n := asked.Load(); n < 7 || n > 9 {
-			t.Errorf("%d connections: %d ranges were asked for", connections, n)
+		if received.Load() != uint64(len(want)) || n.opened.Load() < 2 {
+			t.Errorf("%d of %d bytes have arrived over %d connections", received.Load(), len(want), n.opened.Load())
 		}
 	}
 }
@@ -199,7 +194,7 @@ func TestFetchGivesUpWhenNoConnectionLasts(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dials := 0
-		c := NewClient(func(context.Context) (net.Conn, error) {
+		c := NewClient(t.Context(), func(context.Context) (net.Conn, error) {
 			dials++
 			return nil, errors.New("nobody listens")
 		}, Config{})
@@ -215,7 +210,7 @@ func TestFetchGivesUpWhenNoConnectionLasts(t *testing.T) {
 // pipe returns a client of a node that answers in memory, and counts connections that are open there.
 func pipe(serve func(net.Conn), cfg Config) (c *Client, open *atomic.Int32) {
 	open = new(atomic.Int32)
-	return NewClient(func(context.Context) (net.Conn, error) {
+	return NewClient(context.Background(), func(context.Context) (net.Conn, error) {
 		near, far := net.Pipe()
 		open.Add(1)
 		go func() {
@@ -288,39 +283,12 @@ func TestCancellingEndsAFetchAtOnce(t *testing.T) {
 	}
 }
 
-func TestAShortFetchPassesALongOne(t *testing.T) {
-	t.Parallel()
-	var c *Client
-	var order []byte // find is called by one connection
-	long := noise(4, 10*rangeBytes)
-	shortDone := make(chan error, 1)
-	n := (&node{find: func(ctx context.Context, k Key) (Source, error) {
-		if len(order) == 0 {
-			go func() { shortDone <- c.Fetch(t.Context(), object(1), make([]byte, 1)) }()
-			for c.waiting.Load() == 0 && ctx.Err() == nil { // it takes microseconds
-				runtime.Gosched()
-			}
-		}
-		order = append(order, k.ID[0])
-		return has(map[byte][]byte{0: long, 1: {1}})(ctx, k)
-	}}).start(t)
-	c = n.client(Config{Connections: 1})
-	if err := c.Fetch(t.Context(), object(0), make([]byte, len(long))); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-shortDone; err != nil {
-		t.Fatal(err)
-	}
-	if at := bytes.IndexByte(order, 1); at > 3 {
-		t.Errorf("the short one came after %d of %d ranges", at, len(order)-1)
-	}
-}
-
 func TestConnectionsAreBounded(t *testing.T) {
 	t.Parallel()
 	want := noise(5, 3*rangeBytes)
 	n := (&node{find: has(map[byte][]byte{0: want})}).start(t)
 	c := n.client(Config{Connections: 3})
+	c.speed.handshake, c.speed.several = time.Hour, true
 	var wg sync.WaitGroup
 	for range 12 {
 		wg.Go(func() {
