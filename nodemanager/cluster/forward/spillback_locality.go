@@ -22,10 +22,16 @@ func (sb *Spillback) ForwardByPreference(t *kernel.Task) bool {
 	return possible && sb.forwardOrDefer(t)
 }
 
+// namesNodes reports whether the program has said which nodes it prefers. That counts more than the arguments do.
+func namesNodes(t *kernel.Template) bool {
+	strategy := t.Options.GetSchedulingStrategy()
+	return strategy.GetNodeAffinity() != nil && !t.Routing.Anywhere || len(strategy.GetNodeLabels().GetSoft()) > 0
+}
+
 // peerWithArguments returns the link to the peer that stores the most bytes of a task's arguments. It returns nil
 // unless that peer stores at least localityMinBytes more than this node.
 func peerWithArguments(t *kernel.Task, table *remoteobjects.Table) *kernel.Link {
-	if t.Args == 0 || t.Template.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION {
+	if t.Args == 0 || t.Template.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION || namesNodes(t.Template) {
 		return nil
 	}
 	local, remote := uint64(localityMinBytes), make(map[*kernel.Link]uint64)
