@@ -228,7 +228,7 @@ func (c *cluster) fetchServers(ctx context.Context) {
 
 // accept serves other nodes.
 func (c *cluster) accept() {
-	protocols := []string{kernel.ProtocolSession, kernel.ProtocolBulk, kernel.ProtocolState}
+	protocols := []string{kernel.ProtocolSession, kernel.ProtocolBulk, kernel.ProtocolFiles, kernel.ProtocolState}
 	if c.server != nil {
 		c.server.rpc = c.serveRPC(c.server.Register)
 		protocols = append(protocols, transport.ProtocolGRPC, transport.ProtocolServers, transport.ProtocolExit)

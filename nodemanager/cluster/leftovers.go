@@ -23,6 +23,7 @@ func Leftovers(c *Components) []string {
 		}
 	}
 	add(c.Remote.Locations.Leftovers(), "tracked values and downloads")
+	add(c.Distribution.Traffic.Leftovers(), "records of busy nodes")
 	add(c.Remote.Lenders.Leftovers(), "holds at lenders")
 	add(c.Remote.Keeper.Leftovers(), "closed links with holds")
 	add(c.Recovery.Renewer.Leftovers(), "renewals")

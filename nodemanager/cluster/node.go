@@ -8,6 +8,7 @@ import (
 
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/checkpointfiles"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/recovery"
@@ -32,10 +33,11 @@ type Components struct {
 	*kernel.Shared
 	service.Components
 
-	Peers      *peers.Components
-	Remote     *remoteobjects.Components
-	Forwarding *forward.Components
-	Recovery   *recovery.Components
+	Distribution *distribution.Components
+	Peers        *peers.Components
+	Remote       *remoteobjects.Components
+	Forwarding   *forward.Components
+	Recovery     *recovery.Components
 
 	CheckpointFiles *checkpointfiles.Components
 
@@ -69,8 +71,11 @@ func NewSimulated(cfg kernel.Config, sim *service.Simulation, inspect func(*Comp
 func newComponents(core service.Components, clients service.ClientRoutes) *Components {
 	k, o, w, x := core.Kernel, core.Objects, core.Workers, core.Execution
 	c := &Components{Shared: k.Shared, Components: core, clients: clients}
-	c.Peers = peers.New(k, o, x, func(j *kernel.Job) { c.Forwarding.Spillback.ForwardAllExcess(j) })
-	c.Remote = remoteobjects.New(k, o, x, c.Peers)
+	c.Distribution = distribution.New(k)
+	c.Peers = peers.New(k, o, x, c.Distribution.Reader, func(j *kernel.Job) {
+		c.Forwarding.Spillback.ForwardAllExcess(j)
+	})
+	c.Remote = remoteobjects.New(k, o, x, c.Peers, c.Distribution.Traffic)
 	c.Forwarding = forward.New(k, o, core.Observation, x, c.Peers, c.Remote)
 	c.Recovery = recovery.New(k, o, w, x, c.Peers, c.Remote, c.Forwarding, c.onNodeRecord)
 	c.CheckpointFiles = checkpointfiles.New(k, c.Peers, c.Remote)
@@ -113,6 +118,8 @@ func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
 		stop := context.AfterFunc(n.parts.Ctx, func() { _ = nc.Close() }) // Closing makes Serve return.
 		defer stop()
 		return transfer.Serve(nc, n.parts.transferSource)
+	case kernel.ProtocolFiles:
+		return n.parts.Distribution.Origin.Serve(nc, from)
 	default:
 		return errors.Join(fmt.Errorf("a node does not speak %q", protocol), nc.Close())
 	}
@@ -121,6 +128,9 @@ func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
 // transferSource finds the bytes for which another node asks. If an object must first be pulled or verified, it waits
 // for that. The caller must not hold the lock.
 func (c *Components) transferSource(ctx context.Context, key transfer.Key) (transfer.Source, error) {
+	if key.Kind != transfer.KindObject && key.Stamp != 0 {
+		return c.Distribution.Reader.Open(key)
+	}
 	switch key.Kind {
 	case transfer.KindExecutable:
 		job, program := key.ID[:len(id.Job{})], key.ID[len(id.Job{}):]

@@ -544,6 +544,10 @@ const (
 	Location_OP_KEEP Location_Op = 6
 	// The sender has the bytes, and has given the receiver a hold on the object.
 	Location_OP_KEPT Location_Op = 7
+	// To the upstream: the sender receives values at `rate`. The message names no object.
+	Location_OP_RATE Location_Op = 8
+	// To a receiver: it should read the missing bytes from the node `node_id`, instead of its present source.
+	Location_OP_MOVE Location_Op = 9
 )
 
 // Enum value maps for Location_Op.
@@ -557,6 +561,8 @@ var (
 		5: "OP_ABANDONED",
 		6: "OP_KEEP",
 		7: "OP_KEPT",
+		8: "OP_RATE",
+		9: "OP_MOVE",
 	}
 	Location_Op_value = map[string]int32{
 		"OP_UNSPECIFIED": 0,
@@ -567,6 +573,8 @@ var (
 		"OP_ABANDONED":   5,
 		"OP_KEEP":        6,
 		"OP_KEPT":        7,
+		"OP_RATE":        8,
+		"OP_MOVE":        9,
 	}
 )
 
@@ -2993,16 +3001,23 @@ type Location struct {
 	Stamp uint32 `protobuf:"varint,3,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// The number of an OP_ASK or OP_KEEP. The answer repeats it.
 	Number uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
-	// A node, 16 bytes. With OP_FOUND, it is the source. With OP_ASK, it is a source that no longer had the bytes, or is empty.
+	// A node, 16 bytes. With OP_FOUND and OP_MOVE, it is the source. With OP_ASK, it is a source that no longer had the bytes, or is empty.
 	NodeId []byte `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// With OP_FOUND: the address of the source. It is empty if the source is the sender.
+	// With OP_FOUND and OP_MOVE: the address of the source. It is empty if the source is the sender.
+	// With OP_ASK for a file: the sender's own address.
 	Address string `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"`
 	// With OP_ASK: the sources that have failed, 16 bytes each.
 	Avoid []byte `protobuf:"bytes,7,opt,name=avoid,proto3" json:"avoid,omitempty"`
 	// With OP_ASK: whether the sender is about to receive the bytes, and can pass them on. Otherwise it asks on behalf of other nodes.
 	Receiving bool `protobuf:"varint,8,opt,name=receiving,proto3" json:"receiving,omitempty"`
 	// With OP_KEEP: the encoded Value, for a node that has only a cached copy.
-	Value         []byte `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
+	Value []byte `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`
+	// With OP_RATE: the bytes per second of all values together, since the previous such message.
+	Rate uint64 `protobuf:"varint,10,opt,name=rate,proto3" json:"rate,omitempty"`
+	// With OP_ASK for a file: its kind in the protocol of transfers. `object_id` is then the id of its key.
+	FileKind uint32 `protobuf:"varint,11,opt,name=file_kind,json=fileKind,proto3" json:"file_kind,omitempty"`
+	// With OP_ASK for a file: its length in bytes.
+	FileSize      uint64 `protobuf:"varint,12,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3098,6 +3113,27 @@ func (x *Location) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *Location) GetRate() uint64 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+func (x *Location) GetFileKind() uint32 {
+	if x != nil {
+		return x.FileKind
+	}
+	return 0
+}
+
+func (x *Location) GetFileSize() uint64 {
+	if x != nil {
+		return x.FileSize
+	}
+	return 0
 }
 
 // Result reports an object's value or error to a client, or only that the object is ready.
@@ -7866,7 +7902,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"drainRound\x12\x1d\n" +
 	"\n" +
 	"any_bundle\x18\x10 \x01(\bR\tanyBundle\x12*\n" +
-	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\"\xf9\x02\n" +
+	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\"\xe2\x03\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +
@@ -7876,7 +7912,11 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\aaddress\x18\x06 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05avoid\x18\a \x01(\fR\x05avoid\x12\x1c\n" +
 	"\treceiving\x18\b \x01(\bR\treceiving\x12\x14\n" +
-	"\x05value\x18\t \x01(\fR\x05value\"}\n" +
+	"\x05value\x18\t \x01(\fR\x05value\x12\x12\n" +
+	"\x04rate\x18\n" +
+	" \x01(\x04R\x04rate\x12\x1b\n" +
+	"\tfile_kind\x18\v \x01(\rR\bfileKind\x12\x1b\n" +
+	"\tfile_size\x18\f \x01(\x04R\bfileSize\"\x97\x01\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -7887,7 +7927,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tOP_COPIED\x10\x04\x12\x10\n" +
 	"\fOP_ABANDONED\x10\x05\x12\v\n" +
 	"\aOP_KEEP\x10\x06\x12\v\n" +
-	"\aOP_KEPT\x10\a\"\xd6\x01\n" +
+	"\aOP_KEPT\x10\a\x12\v\n" +
+	"\aOP_RATE\x10\b\x12\v\n" +
+	"\aOP_MOVE\x10\t\"\xd6\x01\n" +
 	"\x06Result\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x1b\n" +

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/objects"
@@ -20,7 +21,10 @@ type Components struct {
 }
 
 // New creates the components. onOpened is called whenever this node has opened a link for a job.
-func New(k *kernel.Components, o *objects.Components, x *execution.Components, onOpened func(*kernel.Job)) *Components {
+func New(
+	k *kernel.Components, o *objects.Components, x *execution.Components, files *distribution.FileReader,
+	onOpened func(*kernel.Job),
+) *Components {
 	c := new(Components)
 	c.Follower = &JobFollower{Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs}
 	c.Links = &Links{
@@ -28,7 +32,7 @@ func New(k *kernel.Components, o *objects.Components, x *execution.Components, o
 		unavailable: make(map[id.Node]string), bulk: make(map[id.Node]bulkClient), onOpened: onOpened,
 	}
 	c.Prober = &Prober{Shared: k.Shared, problems: k.Problems, links: c.Links, suspects: make(map[id.Node]bool)}
-	c.Shipper = &Shipper{Shared: k.Shared, artifacts: k.Artifacts, queries: k.Queries, links: c.Links}
+	c.Shipper = &Shipper{Shared: k.Shared, artifacts: k.Artifacts, files: files, queries: k.Queries, links: c.Links}
 	c.Settler = &DeathSettler{
 		Shared: k.Shared, status: k.Status, links: c.Links, unfinished: make(map[*kernel.Link]*unfinishedRenewals),
 	}
@@ -36,7 +40,7 @@ func New(k *kernel.Components, o *objects.Components, x *execution.Components, o
 	c.DriverRoutes = &DriverRoutes{Shared: k.Shared, jobs: k.Jobs, follower: c.Follower, links: c.Links}
 	c.Server = &Server{
 		Shared: k.Shared, artifacts: k.Artifacts, jobs: k.Jobs, drainer: x.Drainer, sessions: x.Sessions,
-		follower: c.Follower, links: c.Links,
+		follower: c.Follower, links: c.Links, files: files,
 	}
 	return c
 }

@@ -5,6 +5,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/system/artifact"
@@ -16,6 +17,7 @@ import (
 type Server struct {
 	*kernel.Shared
 	artifacts *artifact.Cache
+	files     *distribution.FileReader
 	jobs      *kernel.JobTable
 	drainer   *execution.Drainer
 	sessions  *execution.SessionServer

@@ -66,7 +66,9 @@ func (sv *Server) copyProgram(l *kernel.Link, t *kernel.Template, hash []byte) e
 
 // fetchProgram returns the program that a Hello describes, or a refusal. It runs without the lock.
 func (sv *Server) fetchProgram(l *kernel.Link, h *mobulav1.Hello) (*os.File, error) {
-	executable, err := sv.artifacts.FetchProgram(sv.Ctx, l.Node, h)
+	client := sv.TransferClient(l.Node, h.GetAddress())
+	defer client.Close() //nolint:errcheck // the download has already succeeded or failed
+	executable, err := sv.artifacts.FetchProgram(sv.Ctx, sv.files.From(l.Node, h.GetAddress(), client), h)
 	switch {
 	case errors.Is(err, artifact.ErrNotStored):
 		return nil, kernel.Refuse(mobulav1.ErrorKind_ERROR_KIND_WORKER_START, "", "the program %s is missing: %v",

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/system/artifact"
 	"github.com/mobula-dev/mobula/nodemanager/system/runtimeenv"
@@ -28,6 +29,7 @@ import (
 type Shipper struct {
 	*kernel.Shared
 	artifacts *artifact.Cache
+	files     *distribution.FileReader
 	queries   *kernel.QueryServer
 	links     *Links
 }
@@ -141,7 +143,9 @@ func (sp *Shipper) fetchProgram(j *kernel.Job, path string) error {
 	var f *os.File
 	if err == nil {
 		from := sp.source(j)
-		f, err = sp.artifacts.FetchProgramByHash(sp.Ctx, from.Node, from.Address, j.ID, hash)
+		client := sp.TransferClient(from.Node, from.Address)
+		defer client.Close() //nolint:errcheck // the download has already succeeded or failed
+		f, err = sp.artifacts.FetchProgramByHash(sp.Ctx, sp.files.From(from.Node, from.Address, client), j.ID, hash)
 	}
 	if err != nil {
 		return fmt.Errorf("the program %s is missing on node %v, and could not be copied: %w", path, sp.ID, err)
@@ -194,16 +198,21 @@ func (sp *Shipper) fetchSnapshots(j *kernel.Job, environment string) error {
 		}
 	})
 	if slices.ContainsFunc(open, func(l *kernel.Link) bool {
-		return sp.artifacts.FetchSnapshots(sp.Ctx, transportOf(l).bytes, environment) == nil
+		return sp.artifacts.FetchSnapshots(sp.Ctx, sp.filesOf(l), environment) == nil
 	}) {
 		return nil
 	}
 	if from := sp.source(j); from.Node != driverLink.Node {
 		direct := sp.TransferClient(from.Node, from.Address)
 		defer direct.Close() //nolint:errcheck // the download has already succeeded or failed
-		if sp.artifacts.FetchSnapshots(sp.Ctx, direct, environment) == nil {
+		if sp.artifacts.FetchSnapshots(sp.Ctx, sp.files.From(from.Node, from.Address, direct), environment) == nil {
 			return nil
 		}
 	}
-	return sp.artifacts.FetchSnapshots(sp.Ctx, transportOf(driverLink).bytes, environment)
+	return sp.artifacts.FetchSnapshots(sp.Ctx, sp.filesOf(driverLink), environment)
+}
+
+// filesOf returns the files of the peer of a link.
+func (sp *Shipper) filesOf(l *kernel.Link) artifact.Peer {
+	return sp.files.From(l.Node, l.Address, transportOf(l).bytes)
 }

@@ -2,6 +2,7 @@ package remoteobjects
 
 import (
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
@@ -21,12 +22,15 @@ type Components struct {
 }
 
 // New creates the components.
-func New(k *kernel.Components, o *objects.Components, x *execution.Components, p *peers.Components) *Components {
+func New(
+	k *kernel.Components, o *objects.Components, x *execution.Components, p *peers.Components,
+	traffic *distribution.Traffic,
+) *Components {
 	c := new(Components)
 	c.Aliases = &Aliases{Shared: k.Shared, actors: x.Actors, targets: make(map[id.Actor]id.Actor)}
 	c.Locations = &Locations{
 		Shared: k.Shared, objects: o.Table, peers: p.Links, byID: make(map[id.Object]*trackedValue),
-		downloads: make(map[*pull]struct{}),
+		traffic: traffic, downloads: make(map[*pull]struct{}),
 	}
 	c.Lenders = &Lenders{Shared: k.Shared, byObject: make(map[*ownership.Object]Lender)}
 	c.Table = &Table{

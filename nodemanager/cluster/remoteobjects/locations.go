@@ -7,6 +7,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/objects"
@@ -16,10 +17,6 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/system/objectstore"
 	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
-
-// smallValueMax is the size of the largest value that readers take from its origin instead of from each other. A fast
-// network transfers it in a millisecond.
-const smallValueMax = 1 << 20
 
 // Locations moves the bytes of stored values between nodes. It tells peers where the copies of a value are, runs
 // this node's pulls (locations_pull.go), and serves bytes to other nodes (locations_serve.go). Package objectpull makes
@@ -36,6 +33,7 @@ type Locations struct {
 	objects *objects.Table
 	peers   *peers.Links
 	remote  *Table
+	traffic *distribution.Traffic
 
 	byID      map[id.Object]*trackedValue // the values that this node pulls, or about which peers have asked
 	questions uint64                      // the number of the latest OP_ASK or OP_KEEP
@@ -43,22 +41,28 @@ type Locations struct {
 	downloads map[*pull]struct{} // the pulls whose buffers are in use, by the pull itself or by other nodes
 	filling   int                // the pulls that have room, and have not finished
 	progress  struct {
-		bytes uint64 // the value of received when it was last compared
+		bytes uint64 // the bytes that had arrived when it was last compared
 		at    int64  // when it was seen to grow, or when a pull got room
 	}
 
-	sent, received atomic.Uint64 // bytes of values since the node started
+	sent atomic.Uint64 // bytes of values since the node started
 }
 
 // trackedValue is the record of one stored value.
 type trackedValue struct {
-	state    *objectpull.Object
-	object   *ownership.Object
-	value    *ownership.Value
-	upstream *kernel.Link // nil if the bytes were local from the start
-	question uint64       // the number of the question that the upstream has not answered, or 0
-	pull     *pull        // nil unless this node pulls the value
-	failure  error        // why the latest source of a pull has failed
+	locations *Locations
+	state     *objectpull.Object
+	object    *ownership.Object
+	value     *ownership.Value
+	upstream  *kernel.Link // nil if the bytes were local from the start
+	question  uint64       // the number of the question that the upstream has not answered, or 0
+	pull      *pull        // nil unless this node pulls the value
+	failure   error        // why the latest source of a pull has failed
+}
+
+// SendTo implements distribution.Offered.
+func (t *trackedValue) SendTo(reader objectpull.Peer, m *mobulav1.Location) {
+	t.locations.send(linkOf(reader), t, m)
 }
 
 func peerOf(l *kernel.Link) objectpull.Peer {
@@ -78,15 +82,15 @@ func (lc *Locations) track(o *ownership.Object) *trackedValue {
 		return t
 	}
 	lc.forget(o.ID)
-	t := &trackedValue{object: o, value: v, upstream: lc.remote.UpstreamOf(o)}
-	cfg := objectpull.Config{Small: v.Size <= smallValueMax, AtUpstream: v.AtSender}
+	t := &trackedValue{locations: lc, object: o, value: v, upstream: lc.remote.UpstreamOf(o)}
+	cfg := objectpull.Config{Size: v.Size, AtUpstream: v.AtSender}
 	if l := t.upstream; l != nil {
 		// The objects that a peer has put into the value are lost with that peer. Only a reconstruction creates them
 		// again.
 		cfg.Owner = !kernel.IsBorrowed(o) && !slices.ContainsFunc(v.Refs, kernel.IsBorrowed)
 		cfg.Upstream = peerOf(l)
 	}
-	t.state = objectpull.New(cfg)
+	t.state = lc.traffic.NewObject(t, cfg)
 	lc.byID[o.ID] = t
 	return t
 }
@@ -164,22 +168,13 @@ func (lc *Locations) apply(t *trackedValue, effects []objectpull.Effect) {
 	for _, e := range effects {
 		switch r := e.Request; e.Kind {
 		case objectpull.Ask:
-			m := &mobulav1.Location{Op: mobulav1.Location_OP_ASK, Receiving: r.Receiving}
-			for _, node := range r.Avoid {
-				m.Avoid = append(m.Avoid, node[:]...)
-			}
-			if r.Gone != (id.Node{}) {
-				m.NodeId = r.Gone[:]
-			}
-			lc.askUpstream(t, m)
+			lc.askUpstream(t, distribution.EncodeAsk(r))
 		case objectpull.Answer:
-			m := &mobulav1.Location{Op: mobulav1.Location_OP_FOUND, Number: r.Number, NodeId: lc.ID[:]}
-			if e.Peer != (objectpull.Peer{}) {
-				m.NodeId, m.Address = e.Peer.Node[:], e.Peer.Address
-			}
-			lc.send(linkOf(r.From), t, m)
+			m := distribution.EncodeSource(mobulav1.Location_OP_FOUND, lc.ID, e.Peer)
+			m.Number = r.Number
+			t.SendTo(r.From, m)
 		case objectpull.Refuse:
-			lc.send(linkOf(r.From), t, &mobulav1.Location{Op: mobulav1.Location_OP_MISSING, Number: r.Number})
+			t.SendTo(r.From, &mobulav1.Location{Op: mobulav1.Location_OP_MISSING, Number: r.Number})
 		case objectpull.Fetch:
 			lc.fetchFrom(t, e.Peer)
 		case objectpull.Keep:
@@ -211,6 +206,10 @@ func (lc *Locations) send(l *kernel.Link, t *trackedValue, m *mobulav1.Location)
 
 // OnLocation handles a Location frame.
 func (lc *Locations) OnLocation(s *kernel.Session, m *mobulav1.Location) error {
+	if m.GetOp() == mobulav1.Location_OP_RATE {
+		lc.traffic.OnRate(s.Link.Node, m)
+		return nil
+	}
 	oid, err := id.ObjectFromBytes(m.GetObjectId())
 	if err != nil {
 		return &wire.ProtocolError{Reason: err.Error()}
@@ -222,7 +221,7 @@ func (lc *Locations) OnLocation(s *kernel.Session, m *mobulav1.Location) error {
 	switch m.GetOp() {
 	case mobulav1.Location_OP_ASK:
 		if t := lc.named(s, oid, m); t != nil && !lc.damaged(t) {
-			lc.apply(t, t.state.Locate(decodeAsk(s.Link, m)))
+			lc.apply(t, t.state.Locate(distribution.DecodeAsk(peerOf(s.Link), m)))
 		} else {
 			reply(mobulav1.Location_OP_MISSING)
 		}
@@ -244,7 +243,12 @@ func (lc *Locations) OnLocation(s *kernel.Session, m *mobulav1.Location) error {
 		return err
 	case mobulav1.Location_OP_FOUND, mobulav1.Location_OP_MISSING, mobulav1.Location_OP_KEPT:
 		return lc.onAnswer(s, oid, m)
-	case mobulav1.Location_OP_UNSPECIFIED:
+	case mobulav1.Location_OP_MOVE:
+		source, err := distribution.DecodeSource(peerOf(s.Link), lc.ID, m)
+		if t := lc.byID[oid]; err == nil && t != nil && t.upstream == s.Link && t.value.Stamp == m.GetStamp() {
+			lc.apply(t, t.state.Moved(source))
+		}
+	case mobulav1.Location_OP_UNSPECIFIED, mobulav1.Location_OP_RATE:
 	}
 	return nil
 }
@@ -268,18 +272,6 @@ func (lc *Locations) damaged(t *trackedValue) bool {
 	return t.state.State() == objectpull.Local && lc.Store.FileState(t.object.ID) == objectstore.Damaged
 }
 
-// decodeAsk decodes an OP_ASK. It skips malformed node ids, which are only hints.
-func decodeAsk(from *kernel.Link, m *mobulav1.Location) objectpull.Request {
-	r := objectpull.Request{From: peerOf(from), Number: m.GetNumber(), Receiving: m.GetReceiving()}
-	r.Gone, _ = id.FromBytes[id.Node](m.GetNodeId())
-	for b := range slices.Chunk(m.GetAvoid(), len(id.Node{})) {
-		if node, err := id.FromBytes[id.Node](b); err == nil {
-			r.Avoid = append(r.Avoid, node)
-		}
-	}
-	return r
-}
-
 // onAnswer handles the upstream's answer to OP_ASK or OP_KEEP.
 func (lc *Locations) onAnswer(s *kernel.Session, oid id.Object, m *mobulav1.Location) error {
 	t, kept := lc.byID[oid], m.GetOp() == mobulav1.Location_OP_KEPT
@@ -289,7 +281,7 @@ func (lc *Locations) onAnswer(s *kernel.Session, oid id.Object, m *mobulav1.Loca
 		}
 		return nil
 	}
-	node, err := id.FromBytes[id.Node](m.GetNodeId())
+	source, err := distribution.DecodeSource(peerOf(s.Link), lc.ID, m)
 	switch {
 	case m.GetOp() == mobulav1.Location_OP_MISSING:
 		t.question, t.failure = 0, transfer.ErrGone
@@ -300,13 +292,9 @@ func (lc *Locations) onAnswer(s *kernel.Session, oid id.Object, m *mobulav1.Loca
 		t.question = 0
 		lc.remote.moveHold(t.object, s.Link, true)
 		lc.apply(t, t.state.Kept())
-	case node == s.Link.Node || node == lc.ID:
-		// If the upstream names this node, its information is out of date, and it must relay the bytes.
-		t.question = 0
-		lc.apply(t, t.state.Found(peerOf(s.Link)))
 	default:
 		t.question = 0
-		lc.apply(t, t.state.Found(objectpull.Peer{Node: node, Address: m.GetAddress()}))
+		lc.apply(t, t.state.Found(source))
 	}
 	return nil
 }
@@ -315,7 +303,7 @@ func (lc *Locations) onAnswer(s *kernel.Session, oid id.Object, m *mobulav1.Loca
 func (lc *Locations) Transfers() kernel.Transfers {
 	return kernel.Transfers{
 		SentBytes:     lc.sent.Load(),
-		ReceivedBytes: lc.received.Load(),
+		ReceivedBytes: lc.traffic.ValueBytes(),
 		AwaitingRoom:  lc.jobsAwaitingRoom(),
 	}
 }

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/segment"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/objects"
@@ -26,7 +26,8 @@ import (
 type pull struct {
 	download *transfer.Download
 	cancel   context.CancelCauseFunc
-	next     chan pullSource // has room for the one source that the pull waits for
+	sources  *transfer.Pull
+	value    *trackedValue
 
 	// The node's lock guards these fields.
 	source  id.Node   // the latest source; the zero value until the pull has one
@@ -38,12 +39,24 @@ type pull struct {
 	pinned  bool      // the pull has succeeded, and the value stays pinned until those requests are answered
 }
 
-// pullSource is a node from which a pull reads.
-type pullSource struct {
-	client *transfer.Client
-	key    transfer.Key
-	// optional says that the source only has a copy, and that the pull has not tried it before.
-	optional bool
+// Upstream implements distribution.Receiver.
+func (p *pull) Upstream() (distribution.Upstream, bool) {
+	t := p.value
+	if t.pull != p || !t.state.Registered() {
+		return nil, t.pull == p
+	}
+	return linkUpstream{t.locations.Loop, t.upstream}, true
+}
+
+// linkUpstream is the peer of a link, as the receiver of this node's rate.
+type linkUpstream struct {
+	loop *kernel.Loop
+	link *kernel.Link
+}
+
+// Send implements distribution.Upstream.
+func (u linkUpstream) Send(m *mobulav1.Location) {
+	u.loop.Send(u.link.Session, mobulav1.FrameKind_FRAME_KIND_LOCATION, m)
 }
 
 // Open prepares the node to pull values from other nodes, and to load the code of restorable actors.
@@ -76,7 +89,7 @@ const pullsStalledAfter = time.Minute
 
 // Receiving reports whether a pull is filling memory that can be spilled or freed once the pull is over.
 func (lc *Locations) Receiving() bool {
-	if bytes := lc.received.Load(); bytes != lc.progress.bytes {
+	if bytes := lc.traffic.ValueBytes(); bytes != lc.progress.bytes {
 		lc.progress.bytes, lc.progress.at = bytes, lc.Loop.Now()
 	}
 	return lc.filling > 0 && lc.Loop.Now()-lc.progress.at < int64(pullsStalledAfter)
@@ -90,12 +103,8 @@ func (lc *Locations) pull(o *ownership.Object, then func()) {
 		return
 	}
 	ctx, cancel := context.WithCancelCause(lc.Ctx)
-	p := &pull{
-		download: transfer.NewDownload(int64(t.value.Size), &lc.received),
-		cancel:   cancel,
-		next:     make(chan pullSource, 1),
-		waiting:  []func(){then},
-	}
+	download := lc.traffic.NewDownload(t.value.Size)
+	p := &pull{download: download, cancel: cancel, sources: transfer.NewPull(download), value: t, waiting: []func(){then}}
 	if !lc.Loop.GoBackground(func() { lc.run(ctx, t, p) }) {
 		cancel(nil)
 		return
@@ -123,9 +132,17 @@ func (lc *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
 		}
 		if lc.filling++; t.pull == p {
 			lc.apply(t, t.state.Pull())
+			lc.traffic.Watch(p)
 		}
 	})
-	if err = lc.receive(ctx, t, p); err == nil {
+	err = p.sources.Run(ctx, lc.Loop.Locked, func(err error, progress bool) {
+		if t.pull == p {
+			lc.Log.Debug("a source of a value has failed", "object", t.object.ID, "error", err)
+			t.failure = err
+			lc.apply(t, t.state.FetchFailed(distribution.FailureOf(err), progress))
+		}
+	})
+	if err == nil {
 		err = writer.Seal(b)
 	}
 	stored := false
@@ -138,86 +155,22 @@ func (lc *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
 	}
 }
 
-// receive reads from one source after another, until the download is complete or the pull is cancelled. It runs without
-// the lock.
-func (lc *Locations) receive(ctx context.Context, t *trackedValue, p *pull) error {
-	for {
-		var from pullSource
-		select {
-		case from = <-p.next:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-		before := p.download.Bytes()
-		err := from.read(ctx, p.download)
-		if err == nil || ctx.Err() != nil {
-			return err
-		}
-		progress := p.download.Bytes() > before
-		lc.Loop.Locked(func() {
-			if t.pull == p {
-				lc.Log.Debug("a source of a value has failed", "object", t.object.ID, "error", err)
-				t.failure = err
-				lc.apply(t, t.state.FetchFailed(failureOf(err), progress))
-			}
-		})
-	}
-}
-
-// copySilenceMax is how long a pull waits for bytes from an optional source, before it asks for another source.
-const copySilenceMax = 1500 * time.Millisecond
-
-// read continues a download from the source. If an optional source falls silent, read returns transfer.ErrNotYet.
-func (from pullSource) read(ctx context.Context, d *transfer.Download) error {
-	if !from.optional {
-		return from.client.Resume(ctx, from.key, d)
-	}
-	attempt, cancel := context.WithCancelCause(ctx)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer cancel(nil)
-	watching.Go(func() {
-		for attempt.Err() == nil {
-			before := d.Bytes()
-			if peers.Sleep(attempt, copySilenceMax); d.Bytes() == before {
-				cancel(transfer.ErrNotYet)
-			}
-		}
-	})
-	err := from.client.Resume(attempt, from.key, d)
-	if err != nil && attempt.Err() != nil {
-		return context.Cause(attempt)
-	}
-	return err
-}
-
-func failureOf(err error) objectpull.Failure {
-	switch {
-	case errors.Is(err, transfer.ErrGone), errors.Is(err, transfer.ErrSize):
-		return objectpull.Gone
-	case errors.Is(err, transfer.ErrNotYet):
-		return objectpull.Slow
-	default:
-		return objectpull.Unreachable
-	}
-}
-
 // fetchFrom gives a pull its next source. Only the upstream is asked to relay, because this node has a hold there and
 // nowhere else.
 func (lc *Locations) fetchFrom(t *trackedValue, p objectpull.Peer) {
-	from := pullSource{key: transfer.Key{Kind: transfer.KindObject, ID: t.object.ID, Stamp: t.value.Stamp}}
+	from := transfer.From{Key: transfer.Key{Kind: transfer.KindObject, ID: t.object.ID, Stamp: t.value.Stamp}}
 	if l := linkOf(p); l != nil {
-		from.client, from.key.Relay = peers.BulkClientOf(l), l == t.upstream
+		from.Client, from.Key.Relay = peers.BulkClientOf(l), l == t.upstream
 	} else {
-		from.client = lc.peers.BulkClient(p.Node, p.Address)
+		from.Client = lc.peers.BulkClient(p.Node, p.Address)
 	}
 	if t.pull.source = p.Node; len(t.pull.tried) == 0 {
 		t.pull.since = lc.Loop.Now()
 	}
 	if !slices.Contains(t.pull.tried, p.Node) {
-		from.optional, t.pull.tried = !from.key.Relay && t.value.Size > smallValueMax, append(t.pull.tried, p.Node)
+		from.Optional, t.pull.tried = !from.Key.Relay, append(t.pull.tried, p.Node)
 	}
-	t.pull.next <- from
+	t.pull.sources.ReadFrom(from)
 }
 
 // finish handles the end of a pull. The bytes are in block b, unless err is set. finish reports whether the store has

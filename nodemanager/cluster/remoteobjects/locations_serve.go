@@ -19,6 +19,9 @@ import (
 // here, and would otherwise lose its source as soon as this node's own task has finished.
 const copyLinger = 500 * time.Millisecond
 
+// lingerMin is the size up to which a copy does not linger, because one request reads all of it.
+const lingerMin = 1 << 20
+
 // source returns where the bytes are for which another node asks, and keeps them there until the source is closed. If
 // this node must first pull or verify the bytes, source returns the zero Source, and calls then when the caller should
 // try again.
@@ -116,7 +119,7 @@ func (lc *Locations) unpin(oid id.Object) {
 
 // linger holds an object for copyLinger, if it is large and borrowed. o may be nil.
 func (lc *Locations) linger(o *ownership.Object) {
-	if o == nil || !kernel.IsBorrowed(o) || o.Value().Size <= smallValueMax {
+	if o == nil || !kernel.IsBorrowed(o) || o.Value().Size <= lingerMin {
 		return
 	}
 	lc.Dir.Retain(o)

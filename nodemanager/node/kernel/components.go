@@ -40,12 +40,7 @@ func New(cfg Config, router Router, archiver artifact.Archiver) (*Components, er
 	}
 	c := &Components{Shared: sh, Running: new(RunningTasks)}
 	c.Recorder = recorder.New(ctx, sh.Config.ControlPlane, senderOf(sh), sh.Loop.Lend(), sh.Log)
-	c.Artifacts = artifact.New(artifact.Config{
-		NodeDir:  sh.NodeDir(),
-		Logger:   sh.Log,
-		Archiver: archiver,
-		Connect:  func(node id.Node, address string) artifact.Peer { return sh.TransferClient(node, address) },
-	})
+	c.Artifacts = artifact.New(artifact.Config{NodeDir: sh.NodeDir(), Logger: sh.Log, Archiver: archiver})
 	c.Status = &Status{Shared: sh, recorder: c.Recorder, reserved: make(chan struct{}, 1)}
 	c.Events = &EventLog{Shared: sh, recent: activity.NewRing[*mobulav1.EventInfo](eventsMax)}
 	c.Jobs = &JobTable{

@@ -11,8 +11,17 @@ import (
 // replica is the copy of a node whose upstream is this node.
 type replica struct {
 	Peer
+	object   *Object
 	complete bool
-	source   id.Node // the replica from which an incomplete copy is read; the zero value for any other source
+
+	// These fields are set while the copy is being received.
+	host   *host
+	avoid  []id.Node // the sources that have failed for it
+	from   *host     // the node from which it is read, or nil until it has one
+	source *replica  // the listed copy on that node, or nil
+	charge float64   // its part of from.pending
+
+	path path
 }
 
 // Copied records that a node has a complete copy.
@@ -23,7 +32,7 @@ func (o *Object) Copied(p Peer) []Effect {
 
 // Abandoned records that a node has stopped receiving the bytes.
 func (o *Object) Abandoned(node id.Node) {
-	o.drop(func(c replica) bool { return c.Node == node && !c.complete })
+	o.drop(func(c *replica) bool { return c.Node == node && !c.complete })
 }
 
 // Copies returns the nodes that have reported a complete copy.
@@ -39,70 +48,64 @@ func (o *Object) Copies() (peers []Peer) {
 // LinkClosed forgets the copy and the requests of the node behind a link. It does not concern the upstream: see
 // UpstreamLost.
 func (o *Object) LinkClosed(link any) {
-	o.drop(func(c replica) bool { return c.Link == link })
+	o.drop(func(c *replica) bool { return c.Link == link })
 	o.requests = slices.DeleteFunc(o.requests, func(r Request) bool { return r.From.Link == link })
 }
 
-// enter adds or replaces the copy of a node.
-func (o *Object) enter(p Peer, complete bool) {
-	if c := o.find(p.Node); c != nil {
-		*c = replica{Peer: p, complete: complete}
-		return
+// enter adds or renews the copy of a node. An incomplete copy has no source afterwards.
+func (o *Object) enter(p Peer, complete bool) *replica {
+	c := o.find(p.Node)
+	if c == nil {
+		c = &replica{object: o}
+		for _, reader := range o.copies { // They still read from an earlier copy on that node.
+			if reader.from != nil && reader.from.node == p.Node {
+				reader.source = c
+			}
+		}
+		o.copies = append(o.copies, c)
 	}
-	o.copies = append(o.copies, replica{Peer: p, complete: complete})
+	if c.Peer, c.complete = p, complete; complete {
+		o.cfg.Load.end(c)
+	} else {
+		o.cfg.Load.begin(c)
+	}
+	return c
 }
 
 func (o *Object) find(node id.Node) *replica {
-	for i := range o.copies {
-		if o.copies[i].Node == node {
-			return &o.copies[i]
+	for _, c := range o.copies {
+		if c.Node == node {
+			return c
 		}
 	}
 	return nil
 }
 
-func (o *Object) drop(match func(replica) bool) { o.copies = slices.DeleteFunc(o.copies, match) }
+// drop forgets the copies that match.
+func (o *Object) drop(match func(*replica) bool) {
+	before := len(o.copies)
+	o.copies = slices.DeleteFunc(o.copies, func(c *replica) bool {
+		if !match(c) {
+			return false
+		}
+		o.cfg.Load.end(c)
+		c.object = nil
+		return true
+	})
+	if len(o.copies) == before {
+		return
+	}
+	for _, c := range o.copies {
+		if c.source != nil && c.source.object == nil {
+			c.source = nil
+		}
+	}
+}
 
 // dropComplete forgets a copy that a reader has not found. An incomplete copy stays, because its node reports the end
 // of its pull.
 func (o *Object) dropComplete(node id.Node) {
-	o.drop(func(c replica) bool { return c.Node == node && c.complete })
-}
-
-// readerCost is how many levels of the tree one more reader of a node is worth. A reader takes a share of the node's
-// bandwidth, but a level only delays the bytes by the time of a few ranges.
-const readerCost = 2
-
-// bestCopy returns the copy that is best for a request, or nil. An incomplete copy serves only receivers, and none from
-// which it reads itself, directly or not.
-func (o *Object) bestCopy(r Request) *replica {
-	readers, sources := make(map[id.Node]int), make(map[id.Node]id.Node)
-	for _, c := range o.copies {
-		readers[c.source]++
-		sources[c.Node] = c.source
-	}
-	var best *replica
-	least := 0
-	for i := range o.copies {
-		c := &o.copies[i]
-		if slices.Contains(r.Avoid, c.Node) || !c.complete && !r.Receiving {
-			continue
-		}
-		cost, node := readerCost*readers[c.Node], c.Node
-		for node != r.From.Node && sources[node] != (id.Node{}) {
-			cost, node = cost+1, sources[node]
-		}
-		if node == r.From.Node {
-			continue
-		}
-		if !c.complete {
-			cost++
-		}
-		if best == nil || cost < least {
-			best, least = c, cost
-		}
-	}
-	return best
+	o.drop(func(c *replica) bool { return c.Node == node && c.complete })
 }
 
 // Check verifies the invariants of the object between two events, and returns an error if one is broken. It is for
@@ -117,13 +120,14 @@ func Check(o *Object) error {
 	case o.registered && o.pull.state == Idle:
 		return errors.New("the upstream lists this node as a receiver, but it does not pull")
 	}
-	for i := range o.copies {
-		c := &o.copies[i]
-		for steps := 0; c != nil; steps++ {
+	for _, c := range o.copies {
+		if err := o.cfg.Load.check(c); err != nil {
+			return fmt.Errorf("the copy on node %v: %w", c.Node, err)
+		}
+		for steps := 0; c != nil; c, steps = c.source, steps+1 {
 			if steps > len(o.copies) {
 				return fmt.Errorf("the copy on node %v is read from itself", c.Node)
 			}
-			c = o.find(c.source)
 		}
 	}
 	return nil

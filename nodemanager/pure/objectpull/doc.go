@@ -6,9 +6,10 @@
 // again.
 //
 // A node has one Object for a value that it pulls, or about which other nodes ask it. The Object lists the copies of
-// the nodes that have asked, including the copies that are still being received. It sends each reader to such a copy if
-// there is one, so that the readers form a tree and the primary copy is sent once. Otherwise it sends the reader to the
-// origin, which is the source that its own upstream has named.
+// the nodes that have asked, including the copies that are still being received. It sends each reader to one of those
+// copies, or to the origin, which is the source that its own upstream has named. It chooses the source from which the
+// value would arrive first (choice.go). All objects of a node share a Load, which knows how busy each source is. The
+// readers report their rates to it, and it moves them away from a slow node (demotion.go). ADR 74 has the reasons.
 //
 // The package is a pure state machine. Its methods are events, and they return the effects that the caller must
 // perform. There is one caller, which holds the node's lock. Every change of state goes through the table in

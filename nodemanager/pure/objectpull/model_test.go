@@ -19,6 +19,7 @@ const (
 
 type modelNode struct {
 	object   *Object // nil if the node is dead
+	load     Load
 	upstream int
 	question uint64
 	have     int  // the ranges that it has
@@ -33,7 +34,7 @@ type modelNode struct {
 type model struct {
 	t        *testing.T
 	rng      *rand.Rand
-	small    bool
+	size     uint64
 	nodes    []*modelNode
 	frames   map[[2]int][]func() // by sender and receiver
 	cut      map[[2]int]bool     // the reader cannot reach the source
@@ -55,7 +56,9 @@ func newModel(t *testing.T, seed uint64, size int, nested bool, observed map[edg
 		cut:      make(map[[2]int]bool),
 		observed: observed,
 	}
-	m.small = nested && m.rng.IntN(4) == 0
+	if m.size = 1 << 30; nested && m.rng.IntN(4) == 0 {
+		m.size = hopCost / 2
+	}
 	for i := range size {
 		n := &modelNode{upstream: min(i-1, owner), source: -1}
 		if nested && i > 2 {
@@ -70,7 +73,7 @@ func newModel(t *testing.T, seed uint64, size int, nested bool, observed map[edg
 
 // reset gives a node a new record, as if it had just been given the ref.
 func (m *model) reset(i int) {
-	n, cfg := m.nodes[i], Config{Small: m.small, Owner: i == owner}
+	n, cfg := m.nodes[i], Config{Size: m.size, Owner: i == owner, Load: &m.nodes[i].load}
 	if i != primary {
 		cfg.Upstream, cfg.AtUpstream = linked(n.upstream), i == owner && m.rng.IntN(2) == 0
 	}
@@ -237,6 +240,27 @@ func (m *model) kill(dead int) {
 	}
 }
 
+// report lets a node tell its upstream of a rate, often enough for a demotion.
+func (m *model) report(i int) {
+	up, rate := m.nodes[i].upstream, float64(1+m.rng.IntN(100))
+	m.send(i, up, func() {
+		for range slowReportsMax + 1 {
+			for _, move := range m.nodes[up].load.Report(nodeID(i), rate) {
+				to, source := indexOf(move.Reader.Node), Peer{Node: move.Source.Node}
+				if move.Source == (Peer{}) {
+					source = linked(up)
+				}
+				m.send(up, to, func() {
+					if m.open(to) && m.nodes[to].upstream == up {
+						m.apply(to, m.nodes[to].object.Moved(source))
+					}
+				})
+			}
+		}
+		m.apply(up, nil)
+	})
+}
+
 // fault frees a copy, abandons a pull, breaks a path or kills a node.
 func (m *model) fault() {
 	i := m.rng.IntN(len(m.nodes))
@@ -360,6 +384,10 @@ func TestNoPullWaitsForeverUnderFaults(t *testing.T) {
 				m.fault()
 			case dice < 4:
 				m.pull(m.rng.IntN(len(m.nodes)))
+			case dice < 8:
+				if i := m.rng.IntN(len(m.nodes)); m.nodes[i].pulling {
+					m.report(i)
+				}
 			default:
 				m.step()
 			}
@@ -367,6 +395,13 @@ func TestNoPullWaitsForeverUnderFaults(t *testing.T) {
 		m.finish()
 		if m.nodes[owner].lost && m.open(primary) && len(m.cut) == 0 {
 			t.Fatal("the owner has given up a value whose primary copy it can reach")
+		}
+		for i, n := range m.nodes {
+			if m.open(i) {
+				if n.object.Close(); n.load.Hosts() > 0 {
+					t.Fatalf("node %d still has the records of %d busy nodes", i, n.load.Hosts())
+				}
+			}
 		}
 	})
 	for e := range transitions {
@@ -382,7 +417,7 @@ var afterCacheHits = []edge{{Unlocated, arrived}, {Unlocated, copyChosen}, {Aski
 
 func TestACachedCopyIsReported(t *testing.T) {
 	t.Parallel()
-	o := New(Config{Upstream: linked(owner)})
+	o := New(Config{Upstream: linked(owner), Load: new(Load)})
 	if got := o.Arrived(); len(got) != 1 || got[0].Kind != Copied || o.State() != Local {
 		t.Errorf("the effects are %v in the state %v", got, o.State())
 	}
@@ -391,7 +426,7 @@ func TestACachedCopyIsReported(t *testing.T) {
 func TestACopyThatNobodyAskedForReplacesThePrimaryCopy(t *testing.T) {
 	t.Parallel()
 	for _, asking := range []bool{false, true} {
-		o := New(Config{Upstream: linked(primary), Owner: true})
+		o := New(Config{Upstream: linked(primary), Owner: true, Load: new(Load)})
 		o.Copied(linked(2))
 		if asking {
 			o.Locate(Request{From: linked(3), Avoid: []id.Node{nodeID(2)}})
@@ -402,9 +437,9 @@ func TestACopyThatNobodyAskedForReplacesThePrimaryCopy(t *testing.T) {
 	}
 }
 
-func TestConcurrentReadersFormAShallowTree(t *testing.T) {
+func TestTheReadersOfASmallValueFormAShallowTree(t *testing.T) {
 	t.Parallel()
-	o := New(Config{})
+	o := New(Config{Size: 2 * hopCost, Load: new(Load)})
 	depth, readers := make(map[id.Node]int), make(map[id.Node]int)
 	for i := range 100 {
 		source := o.Locate(Request{From: linked(i), Receiving: true})[0].Peer.Node

@@ -41,7 +41,8 @@ const (
 	Answer
 	// Refuse means that the caller tells Request.From that this node no longer has the value.
 	Refuse
-	// Fetch means that the pull reads the missing bytes from Peer. The caller answers with Arrived or FetchFailed.
+	// Fetch means that the pull reads the missing bytes from Peer, and no longer from an earlier source. The caller
+	// answers with Arrived or FetchFailed.
 	Fetch
 	// Keep means that Peer is the upstream from now on, and that the caller asks it for a hold. It answers with Kept or
 	// UpstreamLost.
@@ -69,20 +70,27 @@ type Config struct {
 	AtUpstream bool
 	// Owner means that this node may replace a lost primary copy with another copy.
 	Owner bool
-	// Small means that a tree of readers would be slower than reading from the origin.
-	Small bool
+	// Size is the value's length in bytes.
+	Size uint64
+	// Load is shared by all objects of a node.
+	Load *Load
+	// Value is the caller's record of the value. A Move names it.
+	Value any
 }
 
 // Object is what one node knows about the copies of one value.
 type Object struct {
 	cfg        Config
 	state      State
-	origin     Peer      // valid in the state Located
-	copies     []replica // in the order in which the nodes have first asked or reported
-	requests   []Request // the requests that wait for a source, oldest first
+	origin     Peer       // valid in the state Located
+	copies     []*replica // in the order in which the nodes have first asked or reported
+	requests   []Request  // the requests that wait for a source, oldest first
 	pull       pull
 	registered bool // the upstream may list this node as a receiver
+	// wasRegistered means that the origin may be that of an abandoned pull. It may read from this node by now.
+	wasRegistered bool
 
+	choices uint64 // counts the calls of choose
 	effects []Effect
 	observe func(edge) // set by tests, to see which rows of the table are used
 }
@@ -93,8 +101,8 @@ func New(cfg Config) *Object {
 	switch {
 	case cfg.Upstream == Peer{}:
 		o.state = Local
-	case cfg.AtUpstream && (cfg.Small || cfg.Owner):
-		// A borrower of a large value asks, in order to get a place in the tree.
+	case cfg.AtUpstream && cfg.Owner:
+		// A borrower asks, in order to get a place in the tree.
 		o.state, o.origin = Located, cfg.Upstream
 	}
 	return o
@@ -107,7 +115,11 @@ func (o *Object) State() State { return o.state }
 func (o *Object) Locate(r Request) []Effect {
 	o.dropComplete(r.Gone)
 	if r.Receiving {
-		o.enter(r.From, false)
+		if c := o.find(r.From.Node); c != nil && c.from != nil && c.from.node != r.Gone &&
+			slices.Contains(r.Avoid, c.from.node) {
+			o.cfg.Load.failed(c.from)
+		}
+		o.enter(r.From, false).avoid = r.Avoid
 	}
 	o.requests = append(o.requests, r)
 	return o.settle()
@@ -135,8 +147,8 @@ func (o *Object) UpstreamLost() []Effect {
 
 // replaceUpstream asks a node with a complete copy to keep it. If there is none, the value is lost.
 func (o *Object) replaceUpstream() {
-	o.drop(func(c replica) bool { return c.Link == o.cfg.Upstream.Link })
-	i := slices.IndexFunc(o.copies, func(c replica) bool { return c.complete })
+	o.drop(func(c *replica) bool { return c.Link == o.cfg.Upstream.Link })
+	i := slices.IndexFunc(o.copies, func(c *replica) bool { return c.complete })
 	if i < 0 || !o.cfg.Owner {
 		o.close()
 		o.emit(Effect{Kind: Lost})
@@ -144,7 +156,7 @@ func (o *Object) replaceUpstream() {
 	}
 	o.step(&o.state, copyChosen)
 	o.cfg.Upstream, o.registered, o.pull.repeats = o.copies[i].Peer, false, 0
-	o.copies = slices.Delete(o.copies, i, i+1)
+	o.drop(func(c *replica) bool { return c.Peer == o.cfg.Upstream })
 	o.emit(Effect{Kind: Keep, Peer: o.cfg.Upstream})
 }
 
@@ -167,7 +179,7 @@ func (o *Object) close() {
 	o.step(&o.state, closed)
 	o.endPull()
 	o.deregister()
-	o.copies = nil
+	o.drop(func(*replica) bool { return true })
 }
 
 // settle gives a source to every request that can have one, asks the upstream for the others, and returns the effects
@@ -207,21 +219,16 @@ func (o *Object) serve(answered bool) {
 // sourceFor chooses the source for another node. confirmed means that the origin was confirmed after the request
 // arrived. The reader is then sent there even if the origin has failed for it, because there is no other source.
 func (o *Object) sourceFor(r Request, confirmed bool) (source Peer, ok bool) {
-	usable := o.state == Local ||
-		o.state == Located && !slices.Contains(r.Avoid, o.origin.Node) && o.origin.Node != r.From.Node
-	if !usable || !o.cfg.Small {
-		if c := o.bestCopy(r); c != nil {
-			if reader := o.find(r.From.Node); reader != nil && r.Receiving {
-				reader.source = c.Node
-			}
-			return c.Peer, true
-		}
-	}
+	c, found := o.choose(r, o.originServes(r))
 	switch {
-	case o.state == Local, confirmed && o.origin.Node == r.From.Node:
+	case found:
+		return o.assign(r, c), true
+	case !confirmed:
+		return Peer{}, false
+	case o.origin.Node == r.From.Node:
 		return Peer{}, true
 	default:
-		return o.origin, usable || confirmed
+		return o.assign(r, nil), true
 	}
 }
 
@@ -257,7 +264,7 @@ func (o *Object) markAsked() {
 // deregister takes this node off the upstream's list of receivers.
 func (o *Object) deregister() {
 	if o.registered {
-		o.registered = false
+		o.registered, o.wasRegistered = false, true
 		o.emit(Effect{Kind: Abandoned})
 	}
 }

@@ -12,7 +12,7 @@ func TestAReaderThatAsksThroughAnotherNodeDoesNotGetItsOwnFreedCopy(t *testing.T
 	t.Parallel()
 	peer := func(number byte) Peer { return Peer{Node: id.Node{number}, Link: number} }
 	owner, middle, reader := peer(1), peer(2), peer(3)
-	atOwner, atMiddle := New(Config{}), New(Config{Upstream: owner})
+	atOwner, atMiddle := New(Config{Size: 1 << 30, Load: new(Load)}), New(Config{Upstream: owner, Load: new(Load)})
 	atOwner.Copied(reader)
 
 	question := atMiddle.Locate(Request{From: reader, Receiving: true})[0].Request

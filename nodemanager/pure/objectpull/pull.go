@@ -68,6 +68,21 @@ func (o *Object) FetchFailed(why Failure, progress bool) []Effect {
 	return o.settle()
 }
 
+// Moved handles a Move of the upstream. It is ignored if the pull no longer reads from the source that the upstream has
+// named before.
+func (o *Object) Moved(origin Peer) []Effect {
+	p := &o.pull
+	if o.state == Located && p.state == Receiving && p.source == o.origin && !slices.Contains(p.avoid, origin.Node) {
+		o.step(&p.state, sourceChosen)
+		o.origin, p.source = origin, origin
+		o.emit(Effect{Kind: Fetch, Peer: origin})
+	}
+	return o.settle()
+}
+
+// Registered reports whether the upstream knows that this node receives the value. It then needs this node's rate.
+func (o *Object) Registered() bool { return o.registered }
+
 // Abandon ends a pull that cannot store the value. A later pull starts afresh.
 func (o *Object) Abandon() []Effect {
 	o.endPull()
@@ -84,10 +99,10 @@ func (o *Object) endPull() {
 // incomplete copy from this node's own list, because that copy may be relayed through this node.
 func (o *Object) servePull(confirmed bool) {
 	p := &o.pull
-	switch c := o.bestCopy(Request{Avoid: p.avoid}); {
+	switch c, _ := o.choose(Request{Avoid: p.avoid}, false); {
 	case o.state == Located && confirmed && p.repeats >= relayAfter:
 		p.source = o.cfg.Upstream
-	case o.state == Located && !slices.Contains(p.avoid, o.origin.Node):
+	case o.state == Located && !slices.Contains(p.avoid, o.origin.Node) && (o.registered || !o.wasRegistered):
 		p.source = o.origin
 	case c != nil:
 		p.source = c.Peer

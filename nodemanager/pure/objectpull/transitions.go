@@ -87,6 +87,7 @@ var transitions = map[edge]State{
 	{Waiting, sourceChosen}: Receiving,
 	{Waiting, pullEnded}:    Idle,
 
+	{Receiving, sourceChosen}: Receiving, // the upstream has moved the pull
 	{Receiving, sourceFailed}: Waiting,
 	{Receiving, pullEnded}:    Idle,
 }

@@ -40,10 +40,8 @@ var ErrNotStored = errors.New("the node cannot store it")
 type Peer interface {
 	// Size returns the length of the bytes under key.
 	Size(ctx context.Context, key transfer.Key) (int64, error)
-	// Fetch fills dst with the bytes under key.
+	// Fetch fills dst with the bytes under key. The caller does not change dst afterwards.
 	Fetch(ctx context.Context, key transfer.Key, dst []byte) error
-	// Close closes the connections to the node.
-	Close() error
 }
 
 // Config configures a Cache.
@@ -53,8 +51,6 @@ type Config struct {
 	// ProgramBytes bounds the total size of the cached programs; 0 means 1 GiB. The least recently used programs are
 	// evicted first.
 	ProgramBytes int64
-	// Connect returns a client for the node at an address. The cache closes the client.
-	Connect func(node id.Node, address string) Peer
 	// Archiver is needed to exchange and store snapshots.
 	Archiver Archiver
 	// Logger receives warnings.
@@ -64,7 +60,6 @@ type Config struct {
 // Cache holds a node's programs and snapshots.
 type Cache struct {
 	dir      string // holds the snapshots
-	connect  func(id.Node, string) Peer
 	log      *slog.Logger
 	programs programCache
 	hashes   hashCache
@@ -77,7 +72,7 @@ type Cache struct {
 // New returns a cache without programs. It uses the snapshots that the node's directory already has.
 func New(cfg Config) *Cache {
 	return &Cache{
-		dir: filepath.Join(cfg.NodeDir, "runtime"), connect: cfg.Connect, log: cfg.Logger, archiver: cfg.Archiver,
+		dir: filepath.Join(cfg.NodeDir, "runtime"), log: cfg.Logger, archiver: cfg.Archiver,
 		programs:  programCache{capacity: cmp.Or(cfg.ProgramBytes, defaultProgramBytes)},
 		retention: retention{pins: make(map[id.Job][]string), released: make(map[string]time.Time)},
 	}

@@ -14,7 +14,6 @@ import (
 	"testing"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
 
@@ -34,12 +33,9 @@ func (p *fakePeer) Fetch(_ context.Context, _ transfer.Key, dst []byte) error {
 	return nil
 }
 
-func (*fakePeer) Close() error { return nil }
-
 func TestTheLeastRecentlyUsedProgramIsEvicted(t *testing.T) {
 	t.Parallel()
-	var peer *fakePeer
-	c := New(Config{NodeDir: t.TempDir(), ProgramBytes: 25, Connect: func(id.Node, string) Peer { return peer }})
+	c := New(Config{NodeDir: t.TempDir(), ProgramBytes: 25})
 	for i, run := range []struct {
 		content string
 		fetched bool
@@ -55,9 +51,9 @@ func TestTheLeastRecentlyUsedProgramIsEvicted(t *testing.T) {
 		{strings.Repeat("x", 26), true}, // larger than the cache
 		{"program 02", false},
 	} {
-		peer = &fakePeer{content: []byte(run.content)}
+		peer := &fakePeer{content: []byte(run.content)}
 		hash := sha256.Sum256(peer.content)
-		f, err := c.FetchProgram(t.Context(), id.Node{}, &mobulav1.Hello{ExecutableHash: hash[:]})
+		f, err := c.FetchProgram(t.Context(), peer, &mobulav1.Hello{ExecutableHash: hash[:]})
 		if err != nil {
 			t.Fatal(err)
 		}

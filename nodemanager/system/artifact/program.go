@@ -25,10 +25,10 @@ const programTimeout = 10 * time.Minute // limits.md: programFetch
 
 // FetchProgram returns the program of the job that h describes. If the program is not cached, it downloads it from the
 // driver's node and caches it, so later jobs that run the same program need no download. The caller closes the file.
-func (c *Cache) FetchProgram(ctx context.Context, driverNode id.Node, h *mobulav1.Hello) (*os.File, error) {
+func (c *Cache) FetchProgram(ctx context.Context, from Peer, h *mobulav1.Hello) (*os.File, error) {
 	key := transfer.Key{Kind: transfer.KindExecutable}
 	copy(key.ID[:], h.GetJobId())
-	return c.fetchProgram(ctx, driverNode, h.GetAddress(), key, h.GetExecutableHash())
+	return c.fetchProgram(ctx, from, key, h.GetExecutableHash())
 }
 
 // ProgramKey tells the programs of one job apart. It follows the job's id in the key of a transfer, and is zero for the
@@ -40,31 +40,25 @@ func KeyOfProgram(hash []byte) ProgramKey { return ProgramKey{hash[0] | 1, hash[
 
 // FetchProgramByHash is FetchProgram for a program that the driver's node has offered. hash is its SHA-256 hash in
 // hexadecimal.
-func (c *Cache) FetchProgramByHash(
-	ctx context.Context, driverNode id.Node, address string, job id.Job, hash string,
-) (*os.File, error) {
+func (c *Cache) FetchProgramByHash(ctx context.Context, from Peer, job id.Job, hash string) (*os.File, error) {
 	digest, err := hex.DecodeString(hash)
 	if err != nil || len(digest) != sha256.Size {
 		return nil, fmt.Errorf("%q is not the hash of a program", hash)
 	}
 	program := KeyOfProgram(digest)
-	return c.fetchProgram(ctx, driverNode, address, transfer.Key{
+	return c.fetchProgram(ctx, from, transfer.Key{
 		Kind: transfer.KindExecutable, ID: [20]byte(slices.Concat(job[:], program[:])),
 	}, digest)
 }
 
 // fetchProgram returns the program with a hash from the cache, or else downloads it. If hash is empty, it downloads
 // whatever key names.
-func (c *Cache) fetchProgram(
-	ctx context.Context, node id.Node, address string, key transfer.Key, hash []byte,
-) (*os.File, error) {
+func (c *Cache) fetchProgram(ctx context.Context, from Peer, key transfer.Key, hash []byte) (*os.File, error) {
 	if f, err := c.OpenProgram(hash); f != nil || err != nil {
 		return f, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, programTimeout)
 	defer cancel()
-	from := c.connect(node, address)
-	defer from.Close() //nolint:errcheck // the download has already succeeded or failed
 	content, err := download(ctx, from, key)
 	if err != nil {
 		return nil, err
