@@ -11,6 +11,8 @@ import (
 
 // machine runs the epochs of one node, one after another.
 type machine struct {
+	sendsUntil, receivesUntil time.Duration // until when its link is busy with values
+
 	world   *world
 	number  scenario.Node
 	node    *node // the latest epoch

@@ -255,8 +255,12 @@ func (n *node) Dial(ctx context.Context, to id.Node, _, protocol string) (net.Co
 // serve serves a connection from another node until it closes.
 func (n *node) serve(nc *network.Conn, from *node, protocol string) {
 	if protocol != kernel.ProtocolState {
-		_ = n.manager.ServeNode(nc, from.machine.id(), protocol) // The trace shows why the connection has ended.
-		_ = nc.Close()                                           // It cannot fail.
+		var served net.Conn = nc
+		if protocol == kernel.ProtocolBulk {
+			served = limit(nc, n.machine, from.machine)
+		}
+		_ = n.manager.ServeNode(served, from.machine.id(), protocol) // The trace shows why the connection has ended.
+		_ = nc.Close()                                               // It cannot fail.
 		return
 	}
 	if n.peers == nil {

@@ -168,9 +168,13 @@ func TestSeeds(t *testing.T) { //nolint:paralleltest // It measures the rate of 
 	if *explain != "" && reported == 0 && *reports > 0 {
 		fmt.Printf("No failure of these seeds contains %q.\n", *explain)
 	}
-	if *seeds >= 1000 && scenario.IsDurableSeed(*firstSeed) {
-		sum.checkDurable(t)
-	} else if *seeds >= 1000 {
+	switch {
+	case *seeds < 1000:
+	case scenario.IsDurableSeed(*firstSeed): // These events are what invariant 16 is about.
+		sum.checkEvents(t, "durable answer", "durable answer after a restart", "restored checkpoint")
+	case scenario.IsBroadcastSeed(*firstSeed):
+		sum.checkEvents(t, movedReader, failedSource, reconstructedRead)
+	default:
 		sum.checkComplete(t)
 	}
 }
@@ -204,10 +208,10 @@ func (s *summary) checkComplete(t *testing.T) {
 	}
 }
 
-// checkDurable fails if the seeds no longer test what invariant 16 is about.
-func (s *summary) checkDurable(t *testing.T) {
+// checkEvents fails if the seeds no longer reach some events.
+func (s *summary) checkEvents(t *testing.T, events ...string) {
 	t.Helper()
-	for _, event := range []string{"durable answer", "durable answer after a restart", "restored checkpoint"} {
+	for _, event := range events {
 		if fmt.Printf("%d times: %s\n", s.counts[event], event); s.counts[event] == 0 {
 			t.Errorf("no seed has had the event %q", event)
 		}

@@ -30,6 +30,9 @@ type contents struct {
 	origin int    // the number of the work whose arguments or result it is
 	item   uint32 // the index of an item, or the number of items at the end of a stream
 	inside []entry
+	// run is the number of the run that has written a bulky value, from 1. Each entry of its padding repeats it, so
+	// that bytes of two runs cannot pass for one value.
+	run uint32
 }
 
 // entry is a variable inside a value. If it is held, the value's list of refs has its id, which a node may have
@@ -52,6 +55,9 @@ func (c contents) encode() []byte {
 		}
 		numbers = append(numbers, uint32(e.variable), uint32(e.work), held)
 	}
+	for c.run != 0 && 4*len(numbers) < scenario.BulkyBytes {
+		numbers = append(numbers, 0, c.run, uint32(len(numbers)))
+	}
 	encoded, err := binary.Append(nil, binary.LittleEndian, numbers)
 	must(err)
 	return encoded
@@ -64,9 +70,15 @@ func decodeContents(encoded []byte) contents {
 		return contents{origin: -1}
 	}
 	c := contents{origin: int(numbers[0]), item: numbers[1]}
-	for e := range slices.Chunk(numbers[2:], 3) {
-		if e[0] != 0 {
+	for i := 2; i < len(numbers); i += 3 {
+		switch e := numbers[i:]; {
+		case e[0] != 0:
 			c.inside = append(c.inside, entry{scenario.Var(e[0]), int(e[1]), e[2] == 1})
+		case len(encoded) < scenario.BulkyBytes:
+		case e[1] == 0 || c.run != 0 && e[1] != c.run || e[2] != uint32(i):
+			return contents{origin: -1}
+		default:
+			c.run = e[1]
 		}
 	}
 	return c
@@ -93,6 +105,9 @@ func (s *script) pack(x *work, item uint32, names []scenario.Var, stored bool) [
 	if x != s.work {
 		c.inside = append(c.inside, make([]entry, x.op.Padding/entrySize)...)
 	}
+	if x.op.Bulky && stored {
+		c.run = uint32(max(len(x.runs), 1))
+	}
 	if v.Meta = c.encode(); stored {
 		v.Meta, v.Block = nil, s.process.store(v.GetMeta())
 	}
@@ -107,8 +122,12 @@ func (s *script) unpack(x *work, v *mobulav1.Value) (item uint32) {
 	}
 	c, refs := decodeContents(data), v.GetRefs()
 	if c.origin != x.number || len(refs) != id.ObjectSize*count(c.inside, func(e entry) bool { return e.held }) {
-		s.history.report(wrongValue, x, "%v has got %x, with the refs %x, as the value of %v", s.run, data, refs, x)
+		s.history.report(wrongValue, x, "%v has got %x, with the refs %x, as the value of %v", s.run,
+			data[:min(len(data), 256)], refs, x)
 		return 0
+	}
+	if c.run > 1 {
+		s.history.counts[reconstructedRead]++
 	}
 	for _, e := range c.inside {
 		if !e.held {

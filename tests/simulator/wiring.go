@@ -173,6 +173,7 @@ func (wr *wiring) accept(from, to *node, protocol string, forth, back *network.Q
 				c.onWrite(h, i, data)
 				wr.checkOneConnection(c, i, wire.Frame(data))
 				h.checkWrite(c.nodes[i], c.nodes[1-i], data)
+				countLocations(h, data)
 				wr.onFrames(c.nodes[i], c.nodes[1-i], data)
 			}
 			end.OnReceive = func(data []byte) {

@@ -2,6 +2,7 @@
 
 SIMULATOR := bin/simulator/simulator.test
 FIRST_DURABLE_SEED := 1000000000001
+FIRST_BROADCAST_SEED := 2000000000001
 # These variables have other defaults in the simulation of the servers.
 SIMULATOR_SEED = $(if $(filter command line,$(origin SEED)),$(SEED),1)
 SIMULATOR_SEEDS = $(if $(filter command line,$(origin SEEDS)),$(SEEDS),$(1))
@@ -37,6 +38,10 @@ cluster-simulation: simulator-build ## Run whole clusters under seeded faults: [
 cluster-simulation-durable: simulator-build ## Run the seeds whose actors have the option durable: [SEEDS=2000] [PROCESSES=1] [EXPLAIN=TEXT].
 	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed=$(FIRST_DURABLE_SEED) -seeds='$(call SIMULATOR_SEEDS,2000)' -processes='$(PROCESSES)' -explain "$$EXPLAIN"
 
+.PHONY: cluster-simulation-broadcast
+cluster-simulation-broadcast: simulator-build ## Run the seeds in which many nodes read a value over slow links: [SEEDS=2000] [PROCESSES=1] [EXPLAIN=TEXT].
+	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed=$(FIRST_BROADCAST_SEED) -seeds='$(call SIMULATOR_SEEDS,2000)' -processes='$(PROCESSES)' -explain "$$EXPLAIN"
+
 .PHONY: cluster-simulation-fingerprints
 cluster-simulation-fingerprints: simulator-build ## Write a hash of each seed's run to bin/simulator/fingerprints.txt: [SEED=1] [SEEDS=1000].
 	@$(SIMULATOR) -test.run '^TestFingerprints$$' -seed='$(SIMULATOR_SEED)' -seeds='$(call SIMULATOR_SEEDS,1000)' \
@@ -60,4 +65,4 @@ cluster-simulation-mutants: simulator-build ## Measure which changed conditions 
 cluster-simulation-test: simulator-build .bin/gotestsum.built ## Run the simulator's fixed seeds and its tests, and replay 1,000 seeds.
 	@cd tests/simulator && gotestsum --format standard-verbose --junitfile $(REPORT) --raw-command -- \
 	  go tool test2json -t -p github.com/mobula-dev/mobula/tests/simulator ../../$(SIMULATOR) -test.v=test2json -seeds 4000
-	@$(MAKE) cluster-simulation-durable SEEDS=1000
+	@$(MAKE) cluster-simulation-durable cluster-simulation-broadcast SEEDS=1000

@@ -36,6 +36,9 @@ func (s *Scenario) String() string {
 	if s.CommitDelay > 0 {
 		fmt.Fprintf(&b, "a commit takes up to %v\n", s.CommitDelay)
 	}
+	if len(s.LinkRates) > 0 {
+		fmt.Fprintf(&b, "the links carry %v bytes per second\n", s.LinkRates)
+	}
 	for i, j := range s.Jobs {
 		fmt.Fprintf(&b, "job%d on %v", i+1, j.Node)
 		if j.Follows {
@@ -85,6 +88,7 @@ func (o *Op) String() string {
 	add(o.Padding > 0, "padding=%d", o.Padding)
 	add(o.Duration > 0, "%v", o.Duration)
 	add(o.Stored, "stored")
+	add(o.Bulky, "bulky")
 	add(o.Raises, "raises")
 	add(o.Checkpoint, "checkpoint")
 	add(o.Backpressure, "backpressure")

@@ -19,6 +19,10 @@ func Generate(seed uint64) *Scenario {
 		g.durableProgram(s)
 		return s
 	}
+	if IsBroadcastSeed(seed) {
+		g.broadcastProgram(s)
+		return s
+	}
 	for _, c := range choices { // Each seed leaves some kinds out, so that the others meet more often.
 		if c.always || g.chance(60) {
 			g.choices = append(g.choices, slices.Repeat([]choice{c}, c.weight)...)

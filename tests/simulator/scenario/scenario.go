@@ -22,6 +22,8 @@ type Scenario struct {
 	JobBytes uint64
 	// CommitDelay is the longest time that the servers take to commit a command.
 	CommitDelay time.Duration
+	// LinkRates has the bytes of values that each node can send and receive in a second. If it is empty, there is no limit.
+	LinkRates []int
 }
 
 // Job is the script of a driver. All jobs share one namespace.
@@ -114,6 +116,8 @@ type Op struct {
 	Returns []Var
 	// Stored puts the value or the items into the object store.
 	Stored bool
+	// Bulky gives a stored value BulkyBytes, which differ between the runs of a task.
+	Bulky bool
 	// Padding is how many bytes are added to the value of a put, or to the arguments.
 	Padding int
 	// Items makes a task or a call a stream. Backpressure lets it be only one item ahead of its reader.
