@@ -12,6 +12,8 @@ Mobula adds "actors started", which starts 100 actors without a CPU, calls each 
 benchmarks with a unit in their names, which run in new processes. They measure the time to the first result, the first
 and later puts compared with memcpy, the start of 100 actors, and the memory of an idle node. The benchmarks named
 "another node" and "four nodes" use four nodes on this machine, each with one CPU.
+
+``python -m mobula.bench network`` measures transfers between the nodes of a running cluster instead.
 """
 
 from __future__ import annotations
@@ -438,8 +440,18 @@ def _start_cluster(ray: Any) -> Callable[[], None]:
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Runs the command with these arguments, or with those of the process if they are None."""
+    arguments = list(sys.argv[1:] if arguments is None else arguments)
+    if arguments[:1] == ["network"]:
+        if importlib.util.find_spec("numpy") is None:
+            sys.exit("python -m mobula.bench network: install numpy on every node")
+        from mobula._network_bench import command
+
+        command.main(arguments[1:])
+        return
     parser = argparse.ArgumentParser(
-        prog="python -m mobula.bench", description="Run the benchmarks of `ray microbenchmark`, under Ray's names."
+        prog="python -m mobula.bench",
+        description="Run the benchmarks of `ray microbenchmark`, under Ray's names.",
+        epilog="`python -m mobula.bench network` measures transfers between the nodes of a running cluster instead.",
     )
     parser.add_argument(
         "--on", choices=("mobula", "ray"), default="mobula", help="the system to measure (default: mobula)"

@@ -36,6 +36,7 @@ BOTTOM = (
     "_platform", "_syntax", "_task_error", "_version", "exceptions",
 )  # fmt: skip
 INTERFACE = "_library_api"  # It is above the layers of the core, and below the public modules.
+BESIDE_PUBLIC = ("_network_bench",)  # It uses public modules, and a public module starts it.
 LIBRARIES = ("air", "data", "rl", "serve", "train", "tune")
 ENTRY = ("__main__", "_bench_process", "_cli", "_compare", "_debug_command", "_gpu_check", "_worker_process", "_zygote")
 
@@ -124,7 +125,7 @@ def test_every_private_module_has_a_place_in_the_order() -> None:
         for path in PACKAGE.iterdir()
         if path.stem.startswith("_") and (path.suffix == ".py" or (path / "__init__.py").exists())
     }
-    assert private - {"__init__", "__pycache__"} <= {*ORDER, *BOTTOM, INTERFACE, *ENTRY}
+    assert private - {"__init__", "__pycache__"} <= {*ORDER, *BOTTOM, INTERFACE, *BESIDE_PUBLIC, *ENTRY}
 
 
 def names_used(source: str) -> Iterator[str]:
