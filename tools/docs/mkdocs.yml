@@ -31,6 +31,7 @@ extra:
     tests/bench/results/durable.md: benchmarks/durable.md
     tests/bench/results/spot.md: benchmarks/spot.md
     tests/bench/results/transfers.md: benchmarks/transfers.md
+    tests/bench/results/network.md: benchmarks/network.md
     tests/bench/results/sharing.md: benchmarks/sharing.md
     tests/bench/results/remote.md: benchmarks/remote.md
     tests/bench/results/submissions.md: benchmarks/submissions.md
@@ -279,6 +280,7 @@ nav:
           - benchmarks/durable.md
           - benchmarks/spot.md
           - benchmarks/transfers.md
+          - benchmarks/network.md
           - benchmarks/sharing.md
           - benchmarks/remote.md
           - benchmarks/submissions.md

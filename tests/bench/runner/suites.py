@@ -122,6 +122,15 @@ def queries() -> list[Step]:
     return steps
 
 
+def network() -> list[Step]:
+    path = f"{BENCH}:{ROOT / 'clients/python/tests'}"
+    return [
+        script(system, f"network/measure.py measure {table}", PYTHONPATH=path)
+        for table in ("eight", "small", "many", "distant")
+        for system in ("Mobula", "gloo", "Ray")
+    ]
+
+
 def scaling() -> list[Step]:
     return [
         *(
@@ -196,6 +205,7 @@ SUITES = {
     ),
     "spot": Suite([drop_in("spot/measure.py measure"), script("Ray", "spot/measure.py measure")], ["ray", "numpy"]),
     "transfers": Suite(compared("transfers/measure.py", "shuffle", "broadcast"), ["ray"]),
+    "network": Suite(network(), ["ray", "torch", "numpy"], [go_build("network/program")], minutes=60),
     "sharing": Suite(compared("sharing/measure.py", "measure"), ["ray"]),
     "remote": Suite(
         [script(system, f"remote/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray", "TCP")], ["ray"]

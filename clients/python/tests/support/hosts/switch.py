@@ -7,6 +7,10 @@ from pathlib import Path
 
 from .processes import Holder, must
 
+_FRAME_BYTES = 1514
+_PAYLOAD_BYTES = 1448
+"""What a full Ethernet frame carries after the headers of Ethernet, IP and TCP with timestamps."""
+
 
 class Switch:
     """Connects hosts to each other, and to nothing else."""
@@ -20,7 +24,7 @@ class Switch:
     def add_cable(self) -> Cable:
         """Returns a cable for a further host."""
         self._cables += 1
-        return Cable(self._cables, ["nsenter", f"--target={self._namespace.pid}", "--net"])
+        return Cable(self._cables, self._namespace.pid)
 
     def close(self) -> None:
         """Removes the switch."""
@@ -30,14 +34,17 @@ class Switch:
 class Cable:
     """Connects the interface eth0 of one host to the switch."""
 
-    def __init__(self, number: int, at_switch: list[str]) -> None:
+    def __init__(self, number: int, switch_pid: int) -> None:
         self.number = number
-        self._at_switch = at_switch
+        self._switch_pid = switch_pid
+        self._at_switch = ["nsenter", f"--target={switch_pid}", "--net"]
+        self._at_host: list[str] = []
         self._port = f"port{number}"
         self._delay: Holder | None = None
 
     def attach(self, pid: int) -> None:
         """Creates eth0 in the namespace of a process."""
+        self._at_host = ["nsenter", f"--target={pid}", "--net"]
         self._run(
             f"ip link add {self._port} master switch up type veth peer name eth0 address "
             f"02:00:00:00:00:{self.number:02x} netns {pid}"
@@ -55,6 +62,20 @@ class Cable:
     def plug(self) -> None:
         """Passes packets again."""
         self._run(f"bridge link set dev {self._port} state 3")
+
+    def limit(self, bytes_per_second: float) -> None:
+        """Limits the rate of TCP's payload in each direction, until the next call or a power cut. It needs tc."""
+        rate = round(bytes_per_second * _FRAME_BYTES / _PAYLOAD_BYTES)
+        # The bucket holds 5 ms, and at least one of the large packets that the kernel passes between namespaces.
+        bucket = f"root tbf rate {8 * rate}bit burst {max(rate // 200, 70_000)} latency 20ms"
+        self._run(f"tc qdisc replace dev {self._port} {bucket}")
+        must([*self._at_host, "sh", "-ec", f"tc qdisc replace dev eth0 {bucket}"])
+
+    def sent_bytes(self) -> int:
+        """Returns how many bytes the host has sent since it was attached, including headers."""
+        lines = Path(f"/proc/{self._switch_pid}/net/dev").read_text().splitlines()
+        (counters,) = [line.split(":")[1] for line in lines if line.strip().startswith(f"{self._port}:")]
+        return int(counters.split()[0])
 
     def delay(self, seconds: float) -> None:
         """Delays each direction until the next call or a power cut.
