@@ -5,9 +5,9 @@
 
 # .ci/stages.toml has the Python tests of the other variations.
 CONNECTION_TESTS := tests/drivers $(patsubst %,tests/session/test_%.py,deferred_output descriptors flusher injected_interrupts) \
-  $(patsubst %,tests/objects/test_%.py,kept_arguments large_values spilling)
+  $(patsubst %,tests/objects/test_%.py,kept_arguments large_values shared_arguments spilling)
 # These TypeScript tests get their session from testNode, which can make them remote drivers.
-TYPESCRIPT_CONNECTION_TESTS := actors application calls large lost-wakeup options overflow setup streams templates thrown tracing values workers
+TYPESCRIPT_CONNECTION_TESTS := actors application calls large lost-wakeup options overflow setup stored-arguments streams templates thrown tracing values workers
 
 .PHONY: remote-test
 remote-test: remote-test-python remote-test-go remote-test-typescript ## Run tests of all three languages with remote drivers.

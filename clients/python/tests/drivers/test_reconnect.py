@@ -471,3 +471,14 @@ def test_a_serve_handle_follows_a_move_and_a_restart(group: Nodes) -> None:
 def test_the_same_holds_without_the_c_extension() -> None:
     command = [sys.executable, "-m", "pytest", "-q", "-m", "", "-k", "recovers or moves or spans", __file__]
     subprocess.run(command, env=os.environ | {"MOBULA_PURE_PYTHON": "1"}, check=True)
+
+
+@BOTH
+def test_an_argument_of_a_lost_session_is_stored_again(group: Nodes, remote: bool) -> None:
+    node = start(group, "head", "up")
+    mobula.init(address(node, remote), reconnect=True)
+    value = bytes(1 << 20)
+    pending = [apply.options(resources={"absent": 1}).remote(len, value) for _ in range(3)]
+    restart(node)
+    assert get(apply.remote(len, value)) == len(value)
+    del pending

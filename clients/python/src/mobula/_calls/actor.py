@@ -169,8 +169,9 @@ class ActorClass(Generic[T]):
         if known is None or known[0] is not s or known[2] != imports:
             known = self._template = (s, self._register(s, description), imports)
         template = known[1] if process.capture is None else self._register(s, description, process.capture)
+        shared: list[object] = []
         if packed.size > INLINE_MAX:
-            args, kwargs = put_large(s, args, kwargs, False)
+            args, kwargs = put_large(s, args, kwargs, False, shared)
             packed, ref_args, keywords = _values.pack_args(args, kwargs, function=f"{self._class_name}.__init__")
         task = current.get()
         span, traceparent, tracestate, baggage = begin_submit(self._class_name, task, name or "")
@@ -200,6 +201,8 @@ class ActorClass(Generic[T]):
             retries=options.get("max_task_retries") or 0,
             limit=options.get("max_pending_calls") or -1,
         )
+        if shared:
+            s.share(actor_id, shared)
         return handle if name is None else _await_name(handle, s, name, namespace, options)
 
     def _remote(self, args: Any = None, kwargs: Any = None, **options: Any) -> Any:

@@ -8,6 +8,7 @@ from types import CodeType, FunctionType
 from typing import TYPE_CHECKING, Any, ParamSpec
 
 from mobula import _values
+from mobula._calls.arguments import put_argument
 from mobula._calls.options import clamp
 from mobula._calls.refs import INDEX_0, ObjectRef
 from mobula._calls.streams import ObjectRefGenerator
@@ -147,8 +148,9 @@ class Call:
             and (task is None or (task.children is None and not (task.execute.traceparent or task.execute.baggage)))
         )
         encoded = (encode_arguments(args, ObjectRef) if args else _no_arguments) if plain else None
+        shared: list[object] | None = None
         if encoded is None and self.large:
-            args, kwargs = self._put_if_large(args, kwargs)
+            args, kwargs = self._put_if_large(args, kwargs, shared := [])
             encoded = encode_arguments(args, ObjectRef) if plain else None
         if encoded is not None:
             frame = sys._getframe(2)
@@ -163,15 +165,21 @@ class Call:
                 if s.adoptions is not None:
                     s.adoptions.adopt(args)
                 s.failures.handled([x._id for x in args if type(x) is ObjectRef])
+            ref: ObjectRef[Any]
             if actor_id:
-                return ObjectRef(s.submit_plain(fields + _ACTOR_ID + actor_id), s, True)
-            return ObjectRef(s.submit_plain(fields), s)
+                ref = ObjectRef(s.submit_plain(fields + _ACTOR_ID + actor_id), s, True)
+            else:
+                ref = ObjectRef(s.submit_plain(fields), s)
+            if shared:
+                s.share(ref._id[:16], shared)
+            return ref
+        shared = shared or []
         packed, ref_args, keywords = _values.pack_args(args, kwargs, portable=self.portable, function=self.name)
         if self.for_tensors is not None and may_have_tensors(packed, ref_args):
             self._expect_tensors()
         if packed.size > INLINE_MAX:
             self.large = True
-            args, kwargs = put_large(s, args, kwargs, self.portable)
+            args, kwargs = put_large(s, args, kwargs, self.portable, shared)
             packed, ref_args, keywords = _values.pack_args(args, kwargs, portable=self.portable, function=self.name)
         span = None
         traceparent = ""
@@ -203,10 +211,17 @@ class Call:
             span.end(None, task_id)
         if task is not None and task.children is not None:
             task.children.append(task_id)
+        results = self._results(task_id, actor_id != b"")
+        if shared:
+            s.share(task_id, shared)
+        return results
+
+    def _results(self, task_id: bytes, method: bool) -> Any:
+        """Returns what `.remote` returns for a submitted call, which takes over the holds on its results."""
+        s = self.session
         returns = self.returns
         if returns == 1:
-            return ObjectRef(task_id + INDEX_0, s, actor_id != b"")
-        method = actor_id != b""
+            return ObjectRef(task_id + INDEX_0, s, method)
         if returns == "streaming":
             return ObjectRefGenerator(task_id, s, method)
         if returns == "dynamic":
@@ -221,7 +236,9 @@ class Call:
             raise
         return refs if returns else None
 
-    def _put_if_large(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[tuple[Any, ...], dict[str, Any]]:
+    def _put_if_large(
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], shared: list[object]
+    ) -> tuple[tuple[Any, ...], dict[str, Any]]:
         """Replaces each argument that exceeds the inline limit on its own by a ref.
 
         Such an argument is then serialized only once.
@@ -240,7 +257,7 @@ class Call:
             if packed.size <= INLINE_MAX:
                 return x
             self.large = True
-            return ObjectRef(self.session.put(packed, for_call=True), self.session)
+            return put_argument(self.session, packed, shared, for_call=True)
 
         return tuple(map(put, args)), {k: put(v) for k, v in kwargs.items()}
 
@@ -250,10 +267,12 @@ def may_have_tensors(arguments: _values.Packed, ref_args: list[tuple[int, bytes]
     return TENSORS in sys.modules and bool(ref_args or arguments.refs or TENSORS.encode() in arguments.meta)
 
 
-def put_large(s: Session, args: Any, kwargs: dict[str, Any], portable: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
+def put_large(
+    s: Session, args: Any, kwargs: dict[str, Any], portable: bool, shared: list[object]
+) -> tuple[tuple[Any, ...], dict[str, Any]]:
     """Returns the arguments with each large one replaced by a ref.
 
-    Smaller arguments are replaced too if the inline total is too large.
+    Smaller arguments are replaced too if the inline total is too large. `put_argument` describes ``shared``.
     """
     inline = 0
 
@@ -263,7 +282,7 @@ def put_large(s: Session, args: Any, kwargs: dict[str, Any], portable: bool) -> 
             return x
         packed = _values.pack(x, portable=portable)
         if packed.size > _LARGE or (packed.size > _ARG_MIN and inline + packed.size > _TOGETHER):
-            return ObjectRef(s.put(packed), s)
+            return put_argument(s, packed, shared)
         inline += packed.size
         return x
 

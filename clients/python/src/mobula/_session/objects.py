@@ -58,6 +58,8 @@ class Objects(Core):
         self._unheld: set[bytes] = set()  # ids that are in _values only for a get, without a hold
         # ids that this process holds, but for which the node has not given a hold
         self._unconfirmed: set[bytes] = set()
+        # by sequence, oldest first: the refs of stored arguments that later calls may share while this call is pending
+        self._shared_arguments: dict[int, object] = {}
         self._overflowing = False  # the job's inline values overflow its budget
         # the ids and sizes of such values that have arrived, oldest first
         self._overflow: deque[tuple[bytes, int]] = deque()
@@ -124,6 +126,7 @@ class Objects(Core):
             self._settle(target.task_id + U32(result.index), value)
             target.left.discard(result.index)
             if not target.left:
+                self._shared_arguments.pop(result.sequence, None)
                 del self._pending[result.sequence]
         elif isinstance(target, Stream):
             self._on_item(target, result.index, value, result.sequence)
@@ -154,6 +157,7 @@ class Objects(Core):
             stream.ended = True
         self.tell(stream.task_id)
         if not index:
+            self._shared_arguments.pop(sequence, None)
             del self._pending[sequence]
 
     def _on_answer(self, oid: bytes, value: bytes) -> None:
@@ -470,6 +474,7 @@ class Objects(Core):
             if isinstance(target, Stream):
                 target.ended = True
         self._pending.clear()
+        self._shared_arguments.clear()
         self._asked.clear()
         for waiters in [*self._parked.values(), self._starved]:
             for waiter in waiters:

@@ -10,6 +10,7 @@ import time
 import weakref
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, value_pb2
@@ -44,6 +45,7 @@ from mobula._wire.locks import Lock
 
 if TYPE_CHECKING:
     from mobula._calls.adoptions import Adoptions
+    from mobula._calls.arguments import StoredArguments
 
 _ARGS_MAX = frames.FRAME_MAX - (64 << 10)
 """The size limit for the arguments of a call. They must fit in one frame with the other fields."""
@@ -57,6 +59,8 @@ Otherwise this process would have had a copy.
 """
 _RELEASES = 64
 """When this many releases are pending, the next submit or put sends them."""
+_SHARING_CALLS = 64  # limits.md: sharingCalls
+"""At most this many pending calls keep their stored arguments for later calls. The oldest call gives way."""
 
 
 class Session(Connection):
@@ -76,6 +80,7 @@ class Session(Connection):
         work: the tasks of a worker.
         gateway: the address to which a remote driver is connected. It is empty if the node is on this machine.
         adoptions: is set if the driver had another session before a loss or a drain.
+        stored_arguments: is set when the first large argument is stored.
     """
 
     gateway = ""
@@ -127,6 +132,7 @@ class Session(Connection):
         self.reconnects = hello.reconnects
         self.adopts = welcome.adopts
         self.adoptions: Adoptions | None = None
+        self.stored_arguments: StoredArguments | None = None
         self.waits = Waits(self, self._values)
         self._streams: dict[bytes, Stream] = {}  # streams that `stream` has not returned yet; guarded by lock
         _sessions.add(self)
@@ -232,10 +238,34 @@ class Session(Connection):
             raise
         return task_id
 
-    def put(self, packed: PackedValue, *, call_site: int = 0, for_call: bool = False) -> bytes:
+    def share(self, task_id: bytes, arguments: Sequence[object]) -> None:
+        """Keeps the refs of the stored arguments of a call that was just submitted, until the call has finished."""
+        self.watch_lazily()  # The results must be read even if the program never waits for them.
+        with self._lock:
+            # The call is the newest, unless it has already finished or other threads have submitted since.
+            for sequence, target in islice(reversed(self._pending.items()), _SHARING_CALLS):
+                if (target[:16] if type(target) is bytes else target.task_id) != task_id:
+                    continue
+                if type(target) is bytes:  # The fast path for single results would not drop the refs.
+                    self._pending[sequence] = MultiResult(task_id, 1)
+                calls = self._shared_arguments
+                if len(calls) >= _SHARING_CALLS:
+                    del calls[next(iter(calls))]
+                calls[sequence] = arguments
+                return
+
+    def put(
+        self,
+        packed: PackedValue,
+        *,
+        call_site: int = 0,
+        for_call: bool = False,
+        comparisons: list[Callable[[PackedValue], bool]] | None = None,
+    ) -> bytes:
         """Stores a value as an object and returns its 20-byte id. The process gets one hold on it.
 
         Set ``for_call`` if a call with this argument is submitted next. The node then gets both in one write.
+        `Store.write` describes ``comparisons``.
 
         Raises:
             SessionLost: the session has ended.
@@ -248,7 +278,7 @@ class Session(Connection):
         value = b""
         try:
             inline = packed.size <= self.payloads.inline_max
-            value = encode_value(packed) if inline else self.payloads.shared().write(packed)
+            value = encode_value(packed) if inline else self.payloads.shared().write(packed, comparisons)
             body = _PUT + oid + tags.PUT_VALUE + varint(len(value)) + value
             if call_site:
                 body += tags.PUT_CALL_SITE + varint(call_site)

@@ -180,10 +180,10 @@ class RemoteStore:
             self._pinned_max = max(1000, 2 * len(self._pinned))
         self._pinned.add(oid)
 
-    def write(self, packed: PackedValue) -> bytes:
+    def write(self, packed: PackedValue, comparisons: object = None) -> bytes:
         """Uploads a value, and returns the encoded Value with its location.
 
-        It may wait for store space. Raises as `Store.write` does.
+        It may wait for store space. Raises as `Store.write` does. It adds no comparison, because it keeps no bytes.
         """
         check_refs(packed)
         session = self._session

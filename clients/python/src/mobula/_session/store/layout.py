@@ -5,7 +5,7 @@ from __future__ import annotations
 from struct import Struct
 
 from mobula._session.shared_types import REFS_MAX, Buffer, PackedValue
-from mobula._session.store.memory import copy_all
+from mobula._session.store.memory import copy_all, same_bytes
 from mobula._wire.frames import ProtocolError
 from mobula._wire.hot import split_ids
 
@@ -70,6 +70,16 @@ def stored_parts(packed: PackedValue) -> list[Buffer]:
         parts += (bytes(-at % 64), buffer)
         at += -at % 64 + len(buffer)
     return parts
+
+
+def equals_stored(packed: PackedValue, memory: memoryview) -> bool:
+    """Reports whether memory has exactly the bytes that `write_stored` would write."""
+    at = 0
+    for part in stored_parts(packed):
+        if not same_bytes(memory[at : at + len(part)], part):
+            return False
+        at += len(part)
+    return at == len(memory)
 
 
 def read_stored(memory: memoryview) -> tuple[memoryview, list[memoryview], list[bytes]]:

@@ -40,6 +40,7 @@ libc = ctypes.CDLL(None, use_errno=True)
 libc.mmap.restype = ctypes.c_void_p
 libc.mmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int, ctypes.c_int, ctypes.c_int, ctypes.c_long)
 libc.munmap.argtypes = (ctypes.c_void_p, ctypes.c_size_t)
+libc.memcmp.argtypes = (ctypes.c_void_p, ctypes.c_void_p, ctypes.c_size_t)
 libc.madvise.argtypes = (ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int)
 
 
@@ -188,6 +189,16 @@ def address_of(source: Buffer) -> int:
         return int(buffer.buf or 0)
     finally:
         ctypes.pythonapi.PyBuffer_Release(ctypes.byref(buffer))
+
+
+def same_bytes(first: Buffer, second: Buffer) -> bool:
+    """Reports whether two contiguous buffers have the same bytes. It stops at the first difference."""
+    one, other = memoryview(first), memoryview(second)  # no other thread can resize a buffer while its view exists
+    if one.nbytes != other.nbytes:
+        return False
+    if one.nbytes < _BY_ADDRESS:
+        return one.tobytes() == other.tobytes()
+    return not libc.memcmp(address_of(one), address_of(other), one.nbytes)
 
 
 def split(start: int, length: int, work: Callable[[int, int], object]) -> None:

@@ -103,7 +103,9 @@ class WritableSegment:
     descriptor `file`.
     """
 
-    __slots__ = ("backed", "blocks", "emptied", "extents", "fd", "huge", "id", "length", "mapping", "memory", "sealed")
+    __slots__ = (
+        "backed", "blocks", "emptied", "extents", "fd", "huge", "id", "length", "mapping", "marks", "memory", "sealed",
+    )  # fmt: skip
 
     def __init__(self, number: int, length: int, *, sealed: bool = True, file: int | None = None) -> None:
         self.id = number
@@ -127,6 +129,7 @@ class WritableSegment:
         self.huge = HAS_HUGE_PAGES  # whether to ask for huge pages
         self.extents = Extents(length // PAGE)
         self.blocks: dict[int, int] = {}  # offset to pages
+        self.marks: dict[int, object] = {}  # by offset: what identifies a block's value until the block is freed
         self.emptied = time.monotonic()
 
     def __del__(self) -> None:
@@ -153,6 +156,7 @@ class WritableSegment:
 
     def give(self, offset: int) -> None:
         """Frees a block that `take` returned. Any other offset is ignored."""
+        self.marks.pop(offset, None)
         pages = self.blocks.get(offset, 0)
         if pages:
             now = time.monotonic()

@@ -8,13 +8,14 @@ import mmap
 import os
 import time
 import weakref
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.shared_types import Moved, PackedValue, Stored, StoreFull, Waiter, store_full
 from mobula._session.store import private
-from mobula._session.store.layout import check_refs, listed_refs, read_stored, stored_size, write_stored
+from mobula._session.store.layout import check_refs, equals_stored, listed_refs, read_stored, stored_size, write_stored
 from mobula._session.store.memory import Mapping, View, view_of
 from mobula._session.store.segment import WritableSegment, check
 from mobula._wire import frames, tags
@@ -151,10 +152,11 @@ class Store:
                 self._session.append(data)
 
     # --- writing ------------------------------------------------------------------------------------------------------
-    def write(self, packed: PackedValue) -> bytes:
+    def write(self, packed: PackedValue, comparisons: list[Callable[[PackedValue], bool]] | None = None) -> bytes:
         """Writes a value to shared memory, and returns the encoded Value with its location.
 
-        It may wait for store space.
+        It may wait for store space. It adds a function to ``comparisons`` that reports whether another value has the
+        same bytes. After the node has freed or spilled the written value, that function returns False.
 
         Raises:
             StoreFull: there is no room.
@@ -173,6 +175,9 @@ class Store:
             assert segment is not None
             segment.back(offset + size, offset)
             write_stored(packed, segment.memory[offset : offset + size], segment.mapping.address + offset)
+            if comparisons is not None:
+                mark = segment.marks[offset] = object()
+                comparisons.append(partial(self._equals, segment.id, offset, size, mark))
             block = value_pb2.Block(segment=segment.id, offset=offset, size=size)
             return value_pb2.Value(format=packed.format, refs=listed_refs(packed), block=block).SerializeToString()  # type: ignore[arg-type]
         except BaseException as e:
@@ -192,6 +197,18 @@ class Store:
                     hint=f"{remedy}, or start the node with a smaller store",
                 ).SerializeToString()
             ) from e
+
+    def _equals(self, number: int, offset: int, size: int, mark: object, packed: PackedValue) -> bool:
+        """Compares a value with a block of this process, without the lock.
+
+        The mark is checked last, because another thread may free the block and write to it during the comparison.
+        """
+        segment = self._writable.get(number)
+        return (
+            segment is not None
+            and equals_stored(packed, segment.memory[offset : offset + size])
+            and segment.marks.get(offset) is mark
+        )
 
     def discard(self, encoded: bytes) -> None:
         """Frees the block of a value that `write` stored but that was never sent to the node."""
