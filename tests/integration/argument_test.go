@@ -2,6 +2,7 @@ package integration
 
 import (
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
@@ -106,6 +107,34 @@ func TestArgumentsThatAreLentFaultOnceTheCallHasReturned(t *testing.T) {
 			harness.Get(t, cellar.BorrowRefs(ctx, ref)) // the actor lives, and so does its process
 			if got := harness.Get(t, ref); !slices.Equal(got, xs) {
 				t.Error("the object changed")
+			}
+		}
+	})
+}
+
+// The calls share an object if their arguments are equal. Each task sorts its argument in place.
+func TestConcurrentCallsGetTheirArgumentsAsTheyWereAtTheCall(t *testing.T) {
+	t.Parallel()
+	harness.Alone(t, func() {
+		ctx := harness.Open(t)
+		const goroutines, calls = 4, 12
+		var refs [goroutines][calls]mobula.Ref[[]float64]
+		var submitting sync.WaitGroup
+		for g := range goroutines {
+			submitting.Go(func() {
+				xs := make([]float64, 40_000)
+				for i := range calls {
+					xs[101] = -float64(i / 4)
+					refs[g][i] = work.SortedRemote(ctx, xs)
+				}
+			})
+		}
+		submitting.Wait()
+		for g := range goroutines {
+			for i, ref := range refs[g] {
+				if got := harness.Get(t, ref); got[0] != -float64(i/4) || got[1] != 0 {
+					t.Errorf("call %d of goroutine %d has got %v, want %d and 0", i, g, got[:2], -(i / 4))
+				}
 			}
 		}
 	})

@@ -36,14 +36,15 @@ type Call struct {
 	tmpl  *template
 	enc   *codec.Encoder
 	refs  []session.RefArg
-	keep  []*session.Object // the objects that hold large arguments
+	keep  []*session.Object // the objects of arguments that are too large together
 	actor *session.Actor
 	at    int      // next argument
 	args  int      // the total number of arguments
 	names []string // the names of the trailing keyword arguments
 	err   error
 
-	inline int // bytes of the arguments that go inline
+	inline int                 // bytes of the arguments that go inline
+	shared []*session.Argument // the arguments above the inline limit
 }
 
 var encoders = sync.Pool{New: func() any { return new(codec.Encoder) }}
@@ -111,7 +112,12 @@ func Arg[T any](c *Call, v T) {
 		return
 	}
 	size := c.enc.Since(mark)
-	if size > inlineMax || size > argMin && c.inline+size > together {
+	if size > inlineMax {
+		c.enc.Rewind(mark)
+		c.share(func(e *codec.Encoder) error { return encode(e, v) })
+		return
+	}
+	if size > argMin && c.inline+size > together {
 		c.enc.Rewind(mark)
 		c.large(func(e *codec.Encoder) error { return encode(e, v) })
 		return
@@ -135,8 +141,26 @@ func (c *Call) Full() bool { return c.err != nil || c.at >= c.args }
 // argMin is the smallest size of an argument that is worth storing as an object.
 const argMin = 32
 
-// large stores an argument as an object, because it is too large to go inline, alone or together with the other
-// arguments.
+// share passes an argument above the inline limit as an object, which calls with an equal argument share.
+func (c *Call) share(write func(*codec.Encoder) error) {
+	a, err := c.rt.putArgument(c.ctx, write)
+	if err != nil {
+		c.err = fmt.Errorf("argument %s of %s: %w", c.param(), c.f.Name, err)
+		return
+	}
+	c.shared = append(c.shared, a)
+	c.ArgObject(a.Object)
+}
+
+// dropShared releases the stored arguments, unless a pending call keeps them.
+func (c *Call) dropShared() {
+	for _, a := range c.shared {
+		a.Drop()
+	}
+	c.shared = nil
+}
+
+// large stores an argument as an object, because it is too large to go inline together with the other arguments.
 func (c *Call) large(write func(*codec.Encoder) error) {
 	o, err := c.rt.put(c.ctx, write)
 	if err != nil {
@@ -221,6 +245,7 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	if c.enc != nil {
 		defer c.rt.endSubmit()
 		defer giveBack(c.enc)
+		defer c.dropShared()
 	}
 	if c.err != nil {
 		return nil, nil, c.err
@@ -234,6 +259,7 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	}
 	sub := session.Submission{
 		Template: c.tmpl, Args: args, Refs: c.refs, Actor: c.actor, Returns: c.f.Returns, Keywords: c.names,
+		Shared: c.shared,
 	}
 	if c.task == nil {
 		sub.TaskID = c.rt.Session.NextID()

@@ -55,6 +55,11 @@ func (rt *Runtime) discard(encoded []byte) error {
 // seal builds an encoded Value. A value that is too long to go inline is written to the object store. The caller owns
 // the result.
 func (rt *Runtime) seal(ctx context.Context, e codec.Encoded, inline int) ([]byte, error) {
+	return sealWith(e, inline, func() (*mobulav1.Block, error) { return rt.store(ctx, e) })
+}
+
+// sealWith is seal with the caller's way to write to the object store.
+func sealWith(e codec.Encoded, inline int, store func() (*mobulav1.Block, error)) ([]byte, error) {
 	m := mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Refs: e.Refs}
 	many := len(e.Refs) > wire.RefsPerFrame*id.ObjectSize
 	if many {
@@ -63,7 +68,7 @@ func (rt *Runtime) seal(ctx context.Context, e codec.Encoded, inline int) ([]byt
 	if e.Size()-len(e.Refs) <= inline && !many {
 		m.Meta, m.Buffers = e.Meta, e.Buffers
 	} else {
-		block, err := rt.store(ctx, e)
+		block, err := store()
 		if full, ok := errors.AsType[*session.GrantError](err); ok {
 			return nil, &Error{Value: full.Value, Cause: full.Cause}
 		}

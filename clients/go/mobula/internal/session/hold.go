@@ -24,7 +24,7 @@ const (
 type releases struct {
 	s *Session
 
-	mu     sync.Mutex // guards the fields below; taken alone
+	mu     sync.Mutex // guards the fields below; no other lock is taken under it
 	ids    []byte
 	unpin  []byte
 	forget []byte // whose places this process does not need to know any more
@@ -139,6 +139,21 @@ func (o *Object) Release() {
 	}
 	o.cleanup.Stop()
 	o.s.releases.add(o.id, 1)
+}
+
+// releaseLocked is Release for the only handle of a put, under the session's lock. It leaves the sending to the timer,
+// because a flush takes that lock.
+func (o *Object) releaseLocked() {
+	if o.released.Swap(true) {
+		return
+	}
+	o.cleanup.Stop()
+	r := &o.s.releases
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ids = append(r.ids, o.id[:]...)
+	r.armed = true
+	r.timer.Reset(0) // The program's next argument may need the room.
 }
 
 // Scope is what refs that came inside one value share: whatever holds the value.

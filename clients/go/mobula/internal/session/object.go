@@ -410,6 +410,7 @@ func (s *Session) resultLocked(payload []byte) error {
 	}
 	stored := s.storedLocked(o.id, r.GetValue())
 	s.completeLocked(o, r.GetValue(), stored)
+	s.arguments.finishedLocked(r.GetSequence())
 	s.pending.removeIfComplete(r.GetSequence())
 	return nil
 }

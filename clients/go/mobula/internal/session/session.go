@@ -78,6 +78,7 @@ type Session struct {
 	lost      *mobulav1.ErrorValue // set if the session was lost before it was closed; its refs keep that error
 	sequence  uint64
 	pending   pending
+	arguments *arguments
 	wanted    map[id.Object]*want // objects asked for by Get
 	standing  *waiter             // the waiter of the last Wait, kept for the next; nil while a Wait uses it
 	templates templates
@@ -128,6 +129,7 @@ func Open(ctx context.Context, nc net.Conn, cfg Config) (*Session, error) {
 	s := &Session{
 		config:    cfg,
 		pending:   newPending(),
+		arguments: newArguments(),
 		wanted:    make(map[id.Object]*want),
 		templates: templates{numbers: make(map[templateKey]uint32)},
 		callSites: make(map[uintptr]uint32),
@@ -397,6 +399,7 @@ func (s *Session) fail(err error) {
 	defer s.mu.Unlock()
 	s.err = err
 	lost := errorvalue.Encode(s.lostError())
+	s.arguments.failLocked()
 	s.pending.drain(func(o *Object) { s.resolveLocked(o, lost) })
 	for oid, w := range s.wanted {
 		delete(s.wanted, oid)

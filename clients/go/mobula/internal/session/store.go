@@ -53,6 +53,7 @@ func (st *store) init(s *Session) {
 // close releases everything after the session has closed. A failure has no consequence: the process just keeps its
 // mappings.
 func (st *store) close() {
+	st.s.arguments.reading.Wait()
 	_ = st.writer.Close()
 	_ = st.mapper.Close()
 }
@@ -216,6 +217,9 @@ func (st *store) frameLocked(kind mobulav1.FrameKind, payload []byte) error {
 			return err
 		}
 		for _, b := range m.GetBlocks() {
+			if st.s.arguments.freedLocked(blockOf(b)) {
+				continue
+			}
 			if err := st.writer.Free(blockOf(b)); err != nil {
 				return err
 			}
@@ -348,6 +352,9 @@ func (s *Session) Discard(b *mobulav1.Block) error {
 		s.store.GiveBack(b.GetSegment())
 		return nil
 	}
+	s.mu.Lock()
+	s.arguments.freedLocked(blockOf(b)) // No call has offered the value, so nothing reads it.
+	s.mu.Unlock()
 	return s.store.writer.Free(blockOf(b))
 }
 

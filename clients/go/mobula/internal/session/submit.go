@@ -23,6 +23,8 @@ type Submission struct {
 	Args []byte
 	// Refs are the arguments that are refs.
 	Refs []RefArg
+	// Shared are the stored arguments among Refs. Later calls may share them until this call has finished.
+	Shared []*Argument
 	// Keywords are the names of the last arguments, which are given by name.
 	Keywords []string
 	// Inside are the handles of refs inside Args; they are kept alive until the submission is sent.
@@ -151,6 +153,7 @@ func (s *Session) submitLocked(m *mobulav1.Submit, sub *Submission) ([]Object, e
 	sub.Sequence = s.sequence
 	objects := s.newObjects(sub.TaskID, 0, max(sub.Returns, 1))
 	s.pending.add(s.sequence, objects)
+	s.arguments.submittedLocked(s.sequence, sub.Shared)
 	if sub.stream != nil {
 		sub.stream.end = &objects[0]
 		s.pending.streams[s.sequence] = sub.stream

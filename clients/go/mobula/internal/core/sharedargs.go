@@ -1,0 +1,47 @@
+package core
+
+import (
+	"context"
+	"errors"
+
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+)
+
+// putArgument is put for an argument above the inline limit. If a pending call has an equal argument, it returns that
+// argument instead of storing another. The caller must drop the result.
+func (rt *Runtime) putArgument(ctx context.Context, write func(*codec.Encoder) error) (*session.Argument, error) {
+	e, _ := encoders.Get().(*codec.Encoder)
+	defer giveBack(e)
+	e.Reset()
+	e.SentBy(rt.Session)
+	if err := write(e); err != nil {
+		return nil, err
+	}
+	value := e.Finish()
+	parts, err := codec.StoredParts(value)
+	if err != nil {
+		return nil, err
+	}
+	a, err := session.FindArgument(rt.Session, parts)
+	if err != nil || a.Object != nil {
+		return a, err
+	}
+	encoded, err := sealWith(value, inlineMax, func() (*mobulav1.Block, error) {
+		if rt.Session.Remote() != nil {
+			return a.Upload(ctx, parts)
+		}
+		return a.Store(ctx, codec.StoredSize(value), func(dst []byte) error {
+			return codec.WriteStoredWith(dst, value, copyInto)
+		}, Blocker(ctx, rt))
+	})
+	if err != nil {
+		return nil, err
+	}
+	if a.Object, err = rt.Session.Put(ctx, rt.Session.NextID(), encoded, Blocker(ctx, rt)); err != nil {
+		return nil, errors.Join(err, rt.discard(encoded))
+	}
+	return a, nil
+}
