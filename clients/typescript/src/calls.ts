@@ -15,6 +15,7 @@ import {
 import { placeholderSession } from "./placeholder-session.js";
 import { type ActorKind, currentSession, getValue, type Held, heldBy, hold, packFor, Ref, use } from "./refs.js";
 import { ARGS_BYTES, type Session, type TemplateInit } from "./session.js";
+import type { StoredArgument } from "./stored-arguments.js";
 import { Items, Stream } from "./stream.js";
 import { loading, running } from "./task.js";
 import { NO_TRACE, submitted } from "./tracing.js";
@@ -463,11 +464,16 @@ function submit(
   });
   let { packed, uses: inside } = packFor(session, values, "args", write);
   const put: Entry[] = [];
+  let shared: StoredArgument[] | undefined;
   if (sizeOf(packed) > ARGS_BYTES) {
+    shared = [];
     for (const [position, value] of values.entries()) {
       const one = packFor(session, value, `args[${position}]`, write);
       if (sizeOf(one.packed) <= LARGE_BYTES) continue;
-      const entry = session.putLarge(one.packed, one.uses);
+      const isInline = sizeOf(one.packed) <= (session.welcome.limits?.inlineBytes ?? 0);
+      const stored = isInline ? undefined : session.storedArguments.put(one.packed, one.uses);
+      if (stored) shared.push(stored);
+      const entry = stored?.entry ?? session.putLarge(one.packed, one.uses);
       refArgs.push({ position, objectId: entry.id });
       put.push(entry);
       values[position] = null;
@@ -485,6 +491,7 @@ function submit(
   const needs = inside.length + put.length > 0 ? [...uses, ...inside, ...put] : uses;
   const entry = session.submit(template, call, needs, makeSink);
   if (template.kind !== TemplateKind.ACTOR) recordCall(session, entry, needs);
+  if (shared?.length) session.storedArguments.submitted(entry, shared);
   for (const one of put) session.release(one); // the call holds them
   if (signal) {
     const cancel = () => session.cancel(entry, false, false);

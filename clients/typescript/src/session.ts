@@ -39,6 +39,7 @@ import { Overflow } from "./overflow.js";
 import { type CopyBlock, type Segments, segmentsOf } from "./platform.js";
 import type { Relay } from "./relay.js";
 import { encodeError, fromErrorValue } from "./remote-error.js";
+import { StoredArguments } from "./stored-arguments.js";
 import { releaseCpus, running } from "./task.js";
 import { Transfers } from "./transfers.js";
 import { ids, lay, open } from "./values/stored.js";
@@ -105,6 +106,10 @@ export class Session {
   driver: { readonly current: Session; changed(session: Session): void } | undefined;
   /** The latest step of the node's drain. */
   drainStep = Notice_Drain.UNSPECIFIED;
+  readonly storedArguments = new StoredArguments({
+    put: (copy, uses, done) => this.#putLarge(copy, uses, this.#store(copy, {}), done),
+    release: (entry) => this.release(entry),
+  });
   readonly #transfers: Transfers | undefined; // a remote driver uses it in place of shared memory
   readonly #connection: Connection;
   readonly #frames: Frames;
@@ -253,8 +258,13 @@ export class Session {
    */
   async encode(packed: Packed, options: WaitOptions = {}): Promise<Uint8Array> {
     if (sizeOf(packed) <= (this.welcome.limits?.inlineBytes ?? 0)) return encodeValue(packed);
+    return this.#store({ ...packed, buffers: packed.buffers.map((buffer) => Buffer.from(buffer)) }, options);
+  }
+
+  /** Waits for room, and writes a value that no program can change meanwhile. */
+  async #store(packed: Packed, options: WaitOptions): Promise<Uint8Array> {
     this.check();
-    const layout = lay({ ...packed, buffers: packed.buffers.map((buffer) => Buffer.from(buffer)) });
+    const layout = lay(packed);
     if (this.#transfers) return encodePlaced(packed.refs, await this.#transfers.upload(layout, options), layout.size);
     const id = ++this.#query;
     let grant: Grant | MobulaError | undefined;
@@ -315,13 +325,26 @@ export class Session {
    * becomes the object's value.
    */
   putLarge(packed: Packed, uses: readonly Entry[]): Entry {
+    return this.#putLarge(packed, uses, this.encode(packed), () => {});
+  }
+
+  #putLarge(
+    packed: Packed,
+    uses: readonly Entry[],
+    encoded: Promise<Uint8Array>,
+    done: (isWritten: boolean) => void,
+  ): Entry {
     const entry = this.#hold(this.#newEntry());
     const frame = this.enqueue(FrameKind.PUT, undefined, [...uses, entry], undefined, sizeOf(packed));
-    const put = (value: Uint8Array) => {
+    const put = (value: Uint8Array, isWritten: boolean) => {
+      done(isWritten);
       frame.payload = toBinary(PutSchema, create(PutSchema, { objectId: entry.id, value }));
       this.#queue.flush();
     };
-    this.encode(packed).then(put, (error: unknown) => put(encodeError(error)));
+    encoded.then(
+      (value) => put(value, true),
+      (error: unknown) => put(encodeError(error), false),
+    );
     return entry;
   }
 
@@ -706,8 +729,12 @@ export class Session {
     if (!entry) return; // it was released meanwhile
     if (sequence) {
       const { sink } = entry;
+      const first = entry;
       if (index > 0) entry = sink?.entry(index);
-      if (!sink || sink.isLast(index)) this.#pending.delete(sequence);
+      if (!sink || sink.isLast(index)) {
+        this.#pending.delete(sequence);
+        this.storedArguments.finished(first);
+      }
       if (!entry) return;
     } else if (entry.asked === "ready" || value.length > 0) entry.asked = "";
     entry.submitted = false;
@@ -762,6 +789,7 @@ export class Session {
     for (const entry of [...this.#objects.values()]) entry.notify();
     for (const answer of [...this.#queries.values(), ...this.#grants.values()]) answer(this.#ended);
     this.#queue.close();
+    this.storedArguments.close();
     this.shared.close();
     this.#resolveClosed();
     this.#listener.ended?.();
