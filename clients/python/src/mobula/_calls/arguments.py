@@ -84,7 +84,7 @@ def put_argument(s: Session, packed: Packed, shared: list[object], *, for_call: 
 def _fingerprint(packed: Packed) -> object:
     """Returns a key that equal values share. It reads a few hundred bytes, which tell most other values apart."""
     buffers = packed.buffers
-    samples = []
+    samples: list[bytes] = []
     for part in (packed.meta, *buffers[:: len(buffers) // _SAMPLED_PARTS + 1]):
         view = memoryview(part)
         # An odd step reaches every byte position of the elements of an array.

@@ -89,7 +89,7 @@ def _choose_nodes(team: Team, options: argparse.Namespace) -> list[dict[str, Any
 
 def _link_rate(team: Team, size: int, rounds: int) -> tuple[float, str]:
     """Returns the rate between two nodes, and how it was measured."""
-    rates = []
+    rates: list[float] = []
     while len(rates) < rounds and (rate := tcp_rate(team, size)):
         rates.append(rate)
     if rates:
