@@ -154,7 +154,7 @@ func newRoot() *cobra.Command {
 	add("submit", jobcmd.NewSubmit(), jobcmd.NewSubmission())
 	ray := raycmd.New(raycmd.Program{Version: buildVersion(), Detach: detach, Detached: takeReporter})
 	ray.AddCommand(jobcmd.NewRayJob(), newRayDebug())
-	root.AddCommand(ray, newTune(), newVersion(), newRelay())
+	root.AddCommand(ray, newTune(), newVersion(), newRelay(), newCertificate())
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return &usageError{err: err, command: cmd.CommandPath()}
 	})
