@@ -1,13 +1,14 @@
-"""Collectives of three ranks on two nodes, against NumPy, at the sizes where the way of an array changes."""
+"""Collectives of three ranks on two nodes: the choice of a transport, and what happens if ranks or links fail."""
 
 from __future__ import annotations
 
 import contextlib
-import errno
+import os
 import socket
+import ssl
 import sys
+import time
 from collections.abc import Iterator
-from concurrent import futures
 from typing import Any
 from unittest import mock
 
@@ -17,9 +18,13 @@ import pytest
 import mobula
 from mobula.cluster_utils import Cluster
 from mobula.util import collective
-from mobula.util.collective import _tcp, _zerocopy
-from mobula.util.collective._group import INLINE_BYTES
-from mobula.util.collective._ring import PIECE_BYTES
+from mobula.util.collective import _connect, _mesh, _ring
+from mobula.util.collective._cpu import LARGE_BYTES
+from mobula.util.collective._group import INLINE_BYTES, Group
+from mobula.util.collective._store import PIECE_BYTES
+from mobula.util.collective.collective import _cpus
+
+needs_addresses = pytest.mark.skipif(sys.platform != "linux", reason="other systems have one loopback address")
 
 
 @mobula.remote
@@ -69,7 +74,7 @@ def members(module_cluster: Cluster) -> Iterator[list[Any]]:
         (INLINE_BYTES, 2),
         (INLINE_BYTES + 8, 1),
         (3 * INLINE_BYTES + 8, 2),
-        (_tcp.SMALLEST_BYTES + 8, 2),
+        (LARGE_BYTES + 8, 2),
         (3 * PIECE_BYTES + 8, 1),
     ],
 )
@@ -81,118 +86,234 @@ def everywhere(members: list[Any], function: Any, *args: Any) -> list[Any]:
     return mobula.get([member.call.remote(function, rank, *args) for rank, member in enumerate(members)], timeout=100)
 
 
-def sum_on_three_machines(rank: int, encrypt: list[bool]) -> tuple[bool, bool]:
-    """Returns whether the sum is right, and whether it went over TCP.
+@contextlib.contextmanager
+def joined(rank: int, name: str, *, machines: bool = False, **options: Any) -> Iterator[str]:
+    """Joins a group of three. With ``machines``, the rank has another loopback address, as on a machine of its own."""
+    address = f"127.0.0.{rank + 1}" if machines else "127.0.0.1"
+    with mock.patch.object(_connect, "get_node_ip_address", return_value=address):
+        collective.init_collective_group(3, rank, group_name=name, **options)
+    try:
+        yield name
+    finally:
+        collective.destroy_collective_group(name)
 
-    Each rank has another loopback address, as on a machine of its own.
-    """
-    collective.init_collective_group(3, rank, group_name=(name := f"machines {encrypt}"), encrypt=encrypt[rank])
-    array = np.full(_tcp.SMALLEST_BYTES, rank, np.int16)
+
+def connections(name: str) -> dict[int, socket.socket]:
+    """Returns this rank's outgoing connections, by the other rank."""
+    mesh = _cpus[name]._meetings.mesh
+    return {} if mesh is None else {link.peer: link._connection for link in mesh.outgoing}
+
+
+def check_sums(rank: int, name: str = "default", lengths: tuple[int, ...] = (5, LARGE_BYTES)) -> None:
+    for length in lengths:
+        arrays = np.random.default_rng(length).integers(0, 1000, (3, length))
+        collective.allreduce(own := arrays[rank].copy(), name)
+        assert np.array_equal(own, arrays.sum(axis=0))
+
+
+def encrypted_links(rank: int, encrypt: list[bool | None]) -> dict[int, bool]:
+    with joined(rank, f"machines {encrypt}", machines=True, encrypt=encrypt[rank]) as name:
+        check_sums(rank, name)
+        return {peer: isinstance(connection, ssl.SSLSocket) for peer, connection in connections(name).items()}
+
+
+@needs_addresses
+@pytest.mark.parametrize("encrypt", [[None, None, None], [False, True, False], [False, False, False]])
+def test_plain_tcp_between_machines_needs_the_consent_of_all_ranks(
+    members: list[Any], encrypt: list[bool | None]
+) -> None:
+    tls = encrypt != [False] * 3
+    # Ranks 0 and 2 are on one node.
+    assert everywhere(members, encrypted_links, encrypt) == [{1: tls, 2: False}, {0: tls, 2: tls}, {0: False, 1: tls}]
+
+
+def rounds_at_the_hub(rank: int) -> int:
+    collective.barrier()
     with (
-        mock.patch.object(_tcp, "get_node_ip_address", return_value=f"127.0.0.{rank + 1}"),
-        mock.patch.object(_tcp.Ring, "allreduce", autospec=True, side_effect=_tcp.Ring.allreduce) as over_tcp,
+        mock.patch("mobula.util.collective._meeting._PATIENCE_SECONDS", 60),
+        mock.patch.object(Group, "offer", autospec=True, side_effect=Group.offer) as offer,
+        mock.patch.object(Group, "_meet", autospec=True, side_effect=Group._meet) as meet,
     ):
-        collective.allreduce(array, name)
-    collective.destroy_collective_group(name)
-    return bool((array == 3).all()), over_tcp.called
+        check_sums(rank)
+        collective.barrier()
+    return offer.call_count + meet.call_count
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems have one loopback address")
-@pytest.mark.parametrize("encrypt", [[True, True, True], [False, True, False], [False, False, False]])
-def test_plain_tcp_between_machines_needs_the_consent_of_all_ranks(members: list[Any], encrypt: list[bool]) -> None:
-    assert everywhere(members, sum_on_three_machines, encrypt) == [(True, not any(encrypt))] * 3
+def test_connected_ranks_do_not_call_the_hub(members: list[Any]) -> None:
+    assert everywhere(members, rounds_at_the_hub) == [0] * 3
 
 
-def sum_while_rank_one_fails(rank: int) -> tuple[str, bool]:
-    """Returns the error of the first allreduce, and whether a second one is right."""
-    array = np.ones(_tcp.SMALLEST_BYTES)
-    fails = (
-        mock.patch.object(_tcp.Ring, "_wait", side_effect=KeyError),
-        mock.patch.object(_tcp.Ring, "_receive", return_value=0),
-    )
-    with contextlib.ExitStack() as patches, pytest.raises((KeyError, ConnectionError)) as error:
-        for patch in fails if rank == 1 else ():
-            patches.enter_context(patch)
-        collective.allreduce(array)
-    collective.allreduce(array := np.arange(_tcp.SMALLEST_BYTES))
-    return error.typename, np.array_equal(array, 3 * np.arange(_tcp.SMALLEST_BYTES))
+OBSTACLES = {
+    "no port": (1, "socket.create_server", {"side_effect": OSError("cannot assign the address")}),
+    "firewall": (1, "mobula.util.collective._connect._dial", {"side_effect": ConnectionRefusedError("refused")}),
+    "no program": (0, "mobula.util.collective._tls.find_binary", {"return_value": os.devnull}),
+    "remote driver": (1, "mobula.util.collective._connect.session", {}),
+}
+
+
+def sum_despite(rank: int, obstacle: str) -> tuple[int, int]:
+    """Returns the number of links, and of attempts to connect."""
+    unlucky, target, behaviour = OBSTACLES[obstacle]
+    with (
+        mock.patch(target, **behaviour) if rank == unlucky else contextlib.nullcontext(),
+        mock.patch.object(_connect, "_CONNECT_SECONDS", 1),
+        mock.patch("mobula.util.collective._meeting.connect", side_effect=_connect.connect) as connect,
+        joined(rank, obstacle, machines=True) as name,
+    ):
+        check_sums(rank, name)
+        collective.barrier(name)
+        return len(connections(name)), connect.call_count
+
+
+@needs_addresses
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_ranks_that_cannot_connect_use_the_store(members: list[Any], obstacle: str) -> None:
+    assert everywhere(members, sum_despite, obstacle) == [(0, 1)] * 3
+
+
+def sum_special_arrays(rank: int) -> None:
+    collective.allreduce(objects := np.array([10**30 * rank], object))
+    assert objects.tolist() == [3 * 10**30]
+    collective.broadcast(masked := np.ma.array([rank, rank], mask=[rank == 1, False]), 1)
+    assert masked.tolist() == [None, 1]
+    collective.broadcast(words := np.full(INLINE_BYTES, f"rank {rank}"), 1)
+    assert (words == "rank 1").all()
+
+
+def test_arrays_of_more_than_numbers_go_through_the_store(members: list[Any]) -> None:
+    everywhere(members, sum_special_arrays)
+
+
+def disagree(rank: int) -> None:
+    collective.barrier()
+    for odd, error in (
+        (lambda: collective.allreduce(np.ones(LARGE_BYTES)), "has an array of"),
+        (lambda: collective.allreduce(np.ones(3, np.int64)), "has an array of"),
+        (lambda: collective.allreduce(np.ones(3), op=collective.ReduceOp.MAX), "the same calls"),
+        (collective.barrier, "the same calls"),
+    ):
+        array = np.ones(3)
+        with pytest.raises(ValueError, match=f"rank {0 if rank == 1 else 1} .*{error}"):
+            odd() if rank == 1 else collective.allreduce(array)
+        assert (array == 1).all()
+    check_sums(rank)
+
+
+def test_connected_ranks_that_disagree_are_all_told_and_can_continue(members: list[Any]) -> None:
+    everywhere(members, disagree)
+
+
+def begin(rank: int, name: str, connected: bool) -> None:
+    collective.init_collective_group(3, rank, group_name=name)
+    if connected:
+        collective.barrier(name)
+
+
+def set_timeout(name: str, seconds: float) -> None:
+    """Changes a group's timeout at its hub. A short timeout from the start would fail on a busy machine."""
+    hub = mobula.get_actor(name, namespace="mobula-collective")
+    mobula.get(hub.__ray_call__.remote(lambda self: setattr(self, "_timeout", seconds)))
+
+
+@pytest.mark.parametrize("connected", [False, True])
+def test_a_late_rank_is_named_and_the_group_continues(members: list[Any], connected: bool) -> None:
+    everywhere(members, begin, name := f"late {connected}", connected)
+    set_timeout(name, 1)
+    for ref in [member.call.remote(collective.barrier, name) for member in members[:2]]:
+        with pytest.raises(TimeoutError, match=r"ranks \[2\] did not call barrier within 1 s"):
+            mobula.get(ref, timeout=60)
+    mobula.get(members[2].call.remote(collective.barrier, name), timeout=60)
+    set_timeout(name, 100)
+    everywhere(members, check_sums, name)
+    assert everywhere(members, lambda rank: len(connections(name))) == [2] * 3
+
+
+def test_a_dead_rank_is_named(members: list[Any]) -> None:
+    doomed = Member.options(num_cpus=0).remote()
+    mobula.get(members[0].call.remote(collective.init_collective_group, 3, 0, None, "dead"))  # It owns the hub.
+    ranks = [*members[:2], doomed]
+    mobula.get([ranks[r].call.remote(collective.init_collective_group, 3, r, None, "dead") for r in (1, 2)])
+    everywhere(ranks, lambda rank: collective.barrier("dead"))
+    set_timeout("dead", 1)
+    with pytest.raises(mobula.exceptions.RayActorError):
+        mobula.get(doomed.call.remote(os._exit, 1), timeout=60)
+    for ref in [member.call.remote(check_sums, rank, "dead") for rank, member in enumerate(members[:2])]:
+        with pytest.raises(TimeoutError, match=r"ranks \[2\] did not call allreduce"):
+            mobula.get(ref, timeout=60)
+
+
+def sum_after_links_fail(rank: int, silently: bool, length: int) -> int:
+    collective.barrier()
+    with contextlib.ExitStack() as patches:
+        if silently:
+            patches.enter_context(mock.patch("mobula.util.collective._meeting._SILENCE_SECONDS", 0.1))
+            for link in _cpus["default"]._meetings.mesh.outgoing:
+                patches.enter_context(mock.patch.object(link, "send", len))
+        elif rank == 1:
+            for connection in connections("default").values():
+                connection.shutdown(socket.SHUT_RDWR)
+        check_sums(rank, lengths=(length, length))
+    return len(connections("default"))
+
+
+@pytest.mark.parametrize("length", [5, LARGE_BYTES])
+@pytest.mark.parametrize("silently", [False, True])
+def test_links_that_fail_between_operations_are_replaced(members: list[Any], silently: bool, length: int) -> None:
+    assert everywhere(members, sum_after_links_fail, silently, length) == [2] * 3
+
+
+def sum_while_rank_one_fails(rank: int) -> str:
+    """Returns the error of the first allreduce."""
+    fails = mock.patch.object(_ring.Ring, "_move", side_effect=KeyError) if rank == 1 else contextlib.nullcontext()
+    with fails, pytest.raises((KeyError, ConnectionError)) as error:
+        collective.allreduce(np.ones(LARGE_BYTES))
+    check_sums(rank)
+    return error.typename
 
 
 def test_a_rank_that_fails_in_an_operation_fails_the_others_and_spoils_no_later_operation(members: list[Any]) -> None:
-    assert everywhere(members, sum_while_rank_one_fails) == [
-        ("ConnectionError", True),
-        ("KeyError", True),
-        ("ConnectionError", True),
-    ]
+    assert everywhere(members, sum_while_rank_one_fails) == ["ConnectionError", "KeyError", "ConnectionError"]
 
 
-def test_a_connection_without_the_secret_is_not_taken_for_a_rank() -> None:
-    secret = bytes(range(32))
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        with (
-            socket.create_connection(listener.getsockname()) as stranger,
-            socket.create_connection(listener.getsockname()) as rank,
-        ):
-            stranger.sendall(bytes(16))
-            rank.sendall(secret[:16])
-            with _tcp._accept(listener, secret, 60):
-                assert (stranger.recv(16), rank.recv(16)) == (b"", secret[16:])
+def sum_with_delays(rank: int) -> None:
+    """The delays are longer than a rank waits before it tells the hub."""
+    collective.barrier()
+    before = connections("default")
+    group = _cpus["default"]._group
+    first = group.operations + 1
+    swap = _mesh._swap
+    delays = np.random.default_rng(rank)
+
+    def slow_swap(*args: Any) -> bytes:
+        time.sleep(delays.choice([0, 0, 0.03]))
+        return swap(*args)
+
+    with (
+        mock.patch("mobula.util.collective._meeting._PATIENCE_SECONDS", 0.001),
+        mock.patch.object(_mesh, "_swap", slow_swap),
+    ):
+        check_sums(rank, lengths=(5, INLINE_BYTES) * 10)
+    assert connections("default") == before
+    collective.barrier()
+    group.share(None)  # The hub has then run the withdrawals of all ranks.
+    left = mobula.get(group._hub.__ray_call__.remote(lambda self: list(self._rounds)))
+    assert [key for key in left if first <= key[0] <= group.operations] == []
 
 
-@pytest.fixture
-def rings() -> Iterator[list[_tcp.Ring]]:
-    """The two ranks of a ring in this process."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        ends = [(socket.create_connection(listener.getsockname()), listener.accept()[0]) for _ in range(2)]
-    both = [
-        _tcp.Ring(mock.Mock(rank=rank, world_size=2, timeout=60), ends[rank][0], ends[1 - rank][1]) for rank in range(2)
-    ]
-    yield both
-    for ring in both:
-        ring.close()
+def test_slow_ranks_keep_their_links_and_leave_nothing_at_the_hub(members: list[Any]) -> None:
+    everywhere(members, sum_with_delays)
 
 
-def test_an_array_may_be_changed_when_its_broadcast_has_returned(rings: list[_tcp.Ring]) -> None:
-    sent = np.ones(_zerocopy.SMALLEST_BYTES, np.uint8)
-    received = np.zeros(_zerocopy.SMALLEST_BYTES, np.uint8)
+def test_a_rank_that_waits_releases_its_cpu(members: list[Any], module_cluster: Cluster) -> None:
+    module_cluster.add_node(num_cpus=2, resources={"spare": 3})
 
-    def broadcast_and_change() -> None:
-        rings[0].broadcast(sent, 0)
-        sent[:] = 2
+    @mobula.remote(num_cpus=1, resources={"spare": 1})
+    def rank(number: int) -> None:
+        collective.init_collective_group(2, number, group_name="tasks")
+        collective.barrier("tasks")
+        if number == 1:  # The node has two CPUs, so this task can start only if both ranks release theirs.
+            mobula.get(mobula.remote(num_cpus=2, resources={"spare": 1})(lambda: None).remote())
+        collective.barrier("tasks")
+        collective.destroy_collective_group("tasks")
 
-    with futures.ThreadPoolExecutor() as threads:
-        source = threads.submit(broadcast_and_change)
-        # The array fits into the socket, so a source that does not wait has finished by now.
-        futures.wait([source], timeout=0.2)
-        rings[1].broadcast(received, 0)
-        source.result()
-    assert (received == 1).all()
-
-
-def test_a_broadcast_fails_if_its_source_is_interrupted_after_sending(rings: list[_tcp.Ring]) -> None:
-    def interrupt(*, sending: bool, receiving: bool) -> None:
-        if receiving:
-            raise InterruptedError
-
-    with mock.patch.object(rings[0], "_wait", interrupt), pytest.raises(InterruptedError):
-        rings[0].broadcast(np.ones(1000, np.uint8), 0)
-    rings[0].close()
-    with pytest.raises(ConnectionError):
-        rings[1].broadcast(np.zeros(1000, np.uint8), 0)
-
-
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems always copy")
-@pytest.mark.parametrize("refused", [None, "_fill", "_splice"])
-def test_a_read_only_array_is_sent_whether_or_not_the_system_allows_zero_copy(
-    rings: list[_tcp.Ring], refused: str | None
-) -> None:
-    sent = np.arange(_tcp.PIECE_BYTES)
-    received = np.zeros(_tcp.PIECE_BYTES, int)
-    sent.flags.writeable = False
-    if refused:
-        setattr(rings[0]._sender, refused, mock.Mock(side_effect=OSError(errno.EPERM, "the sandbox refuses the call")))
-    with futures.ThreadPoolExecutor() as threads:
-        source = threads.submit(rings[0].broadcast, sent, 0)
-        rings[1].broadcast(received, 0)
-        source.result()
-    assert np.array_equal(received, sent)
+    mobula.get([rank.remote(number) for number in range(2)], timeout=100)

@@ -1,23 +1,70 @@
-"""Communication between the ranks of a group.
+"""Communication between the ranks of a group through an actor, the group's hub.
 
-Every operation consists of exchanges. In an exchange, each rank offers an array to an actor, the group's hub, and names
-the ranks whose arrays it needs. A large array is put into the object store, so the hub sees only its ref.
+In a round, each rank offers a value to the hub, and names the ranks whose values it needs. A large array is put into
+the object store, so the hub sees only its ref.
 """
 
 from __future__ import annotations
 
 import asyncio
-from typing import Any
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
 
 import mobula
 
 INLINE_BYTES = 32 << 10
-"""An array up to this size goes through the hub itself."""
+"""An array up to this size travels inside a message."""
+
+Call = tuple[str, str]
+"""The description of an operation, and the form of its array."""
+_Key = tuple[int, int]  # the number of an operation, and of a round within it
 
 
 def form(array: Any) -> str:
     """Returns the properties of an array that must be equal on all ranks."""
     return f"{array.dtype} {array.shape}"
+
+
+def check_calls(call: Call, calls: Sequence[Call]) -> None:
+    """Raises ValueError unless the calls of all ranks are the same as this rank's call."""
+    for other, theirs in enumerate(calls):
+        if theirs[0] != call[0]:
+            raise ValueError(
+                f"rank {other} calls {theirs[0]}, but this rank calls {call[0]}: "
+                "all ranks must make the same calls in the same order"
+            )
+        if theirs[1] != call[1]:
+            raise ValueError(
+                f"rank {other} has an array of {theirs[1]}, but this rank has one of {call[1]}: they must be the same"
+            )
+
+
+class Answer(NamedTuple):
+    """The outcome of a round for one rank."""
+
+    offers: list[Any]
+    late: bool  # whether some rank had timed out before the last rank arrived
+
+
+def collect(answer: Any) -> Answer:
+    """Waits for the ref that `Group.offer` has returned, and raises the round's error if it has one."""
+    outcome: Answer | Exception = mobula.get(answer)
+    if isinstance(outcome, Exception):
+        raise outcome
+    return outcome
+
+
+class _Arrival(NamedTuple):
+    call: Call
+    offer: Any
+    released: asyncio.Event
+
+
+@dataclass(slots=True)
+class _Round:
+    arrivals: dict[int, _Arrival] = field(default_factory=dict)  # by rank
+    late: bool = False
 
 
 class Hub:
@@ -31,8 +78,7 @@ class Hub:
         self._encrypt = encrypt
         self._timeout = timeout
         self._rank_of = rank_of  # actor id to rank, of a group that was declared from outside
-        self._rounds: dict[int, tuple[dict[int, Any], asyncio.Event]] = {}
-        self._left: dict[int, int] = {}
+        self._rounds: dict[_Key, _Round] = {}  # those that still lack a rank
         self._mail: dict[tuple[int, int, int], asyncio.Future[Any]] = {}
 
     async def join(self, actor_id: str | None) -> tuple[int, float, bool, int | None]:
@@ -47,40 +93,44 @@ class Hub:
         return self._nccl
 
     async def exchange(
-        self, number: int, rank: int, call: tuple[str, str], offer: list[Any], sources: list[int]
-    ) -> list[Any]:
+        self, key: _Key, rank: int, call: Call, offer: list[Any], sources: list[int], waited: float
+    ) -> Answer | Exception | None:
         """Waits until all ranks have joined a round, and returns the requested offers.
 
-        ``call`` describes the operation and its array.
+        ``waited`` is the part of the timeout that has already passed. A rank that withdraws never reads the result, so
+        an error is returned instead of raised, which would print a warning.
         """
-        timeout = self._timeout
-        items, complete = self._rounds.setdefault(number, ({}, asyncio.Event()))
-        if rank in items:
-            raise ValueError(f"rank {rank} arrived twice at operation {number}: two processes have the same rank")
-        items[rank] = call, offer[0]
-        if len(items) == self._world_size:
-            complete.set()
+        current = self._rounds.setdefault(key, _Round())
+        arrivals = current.arrivals
+        if rank in arrivals:
+            return ValueError(f"rank {rank} arrived twice at operation {key[0]}: two processes have the same rank")
+        arrivals[rank] = _Arrival(call, offer[0], released := asyncio.Event())
+        if len(arrivals) == self._world_size:
+            del self._rounds[key]
+            for arrival in arrivals.values():
+                arrival.released.set()
         try:
-            async with asyncio.timeout(timeout):
-                await complete.wait()
+            async with asyncio.timeout(self._timeout - waited):
+                await released.wait()
         except TimeoutError:
-            missing = sorted(set(range(self._world_size)) - set(items))
-            raise TimeoutError(f"ranks {missing} did not call {call[0]} within {timeout:g} s") from None
-        self._left[number] = self._left.get(number, 0) + 1
-        if self._left[number] == self._world_size:
-            del self._left[number], self._rounds[number]
-        for other, (theirs, _) in items.items():
-            if theirs[0] != call[0]:
-                raise ValueError(
-                    f"rank {other} calls {theirs[0]}, but this rank calls {call[0]}: "
-                    "all ranks must make the same calls in the same order"
-                )
-            if theirs[1] != call[1]:
-                raise ValueError(
-                    f"rank {other} has an array of {theirs[1]}, but this rank has one of {call[1]}: "
-                    "they must be the same"
-                )
-        return [items[source][1] for source in sources]
+            if missing := sorted(set(range(self._world_size)) - set(arrivals)):
+                current.late = True
+                return TimeoutError(f"ranks {missing} did not call {call[0]} within {self._timeout:g} s")
+        if len(arrivals) < self._world_size:
+            return None  # The rank has withdrawn.
+        try:
+            check_calls(call, [arrivals[other].call for other in range(self._world_size)])
+        except ValueError as e:
+            return e
+        return Answer([arrivals[source].offer for source in sources], current.late)
+
+    async def withdraw(self, key: _Key, rank: int) -> None:
+        """Takes a rank out of a round that still lacks other ranks."""
+        current = self._rounds.get(key)
+        if current is not None and rank in current.arrivals:
+            current.arrivals.pop(rank).released.set()
+            if not current.arrivals:
+                del self._rounds[key]
 
     def _slot(self, key: tuple[int, int, int]) -> asyncio.Future[Any]:
         if key not in self._mail:
@@ -118,14 +168,26 @@ class Group:
         self.world_size = world_size
         self.rank = rank
         self._hub = hub
-        self._rounds = 0
-        self._call = "", ""
+        self.operations = 0  # the number of the current operation
+        self.call: Call = "", ""
+        self._rounds = 0  # of the current operation
         self._sent: dict[int, int] = {}
         self._received: dict[int, int] = {}
 
     def begin(self, operation: str, array: Any) -> None:
-        """Names the operation of the next exchanges. The hub checks that all ranks name the same operation."""
-        self._call = operation, "" if array is None else form(array)
+        """Starts an operation. In each of its rounds, the hub checks that all ranks have named the same operation."""
+        self.call = operation, "" if array is None else form(array)
+        self.operations += 1
+        self._rounds = 0
+
+    def offer(self, value: Any, waited: float = 0) -> Any:
+        """Offers a small value in the operation's first round, and returns a ref to pass to `collect`."""
+        everyone = list(range(self.world_size))
+        return self._hub.exchange.remote((self.operations, 0), self.rank, self.call, [value], everyone, waited)
+
+    def withdraw(self) -> None:
+        """Takes back what `offer` has offered, without waiting for the hub."""
+        self._hub.withdraw.remote((self.operations, 0), self.rank)
 
     def exchange(self, array: Any, sources: list[int]) -> list[Any]:
         """Offers an array, or None, and returns those of some ranks as read-only views."""
@@ -139,8 +201,8 @@ class Group:
 
     def _meet(self, offer: Any, sources: list[int]) -> list[Any]:
         self._rounds += 1
-        offers: list[Any] = mobula.get(self._hub.exchange.remote(self._rounds, self.rank, self._call, [offer], sources))
-        return offers
+        key = self.operations, self._rounds
+        return collect(self._hub.exchange.remote(key, self.rank, self.call, [offer], sources, 0)).offers
 
     def send(self, value: Any, target: int) -> None:
         number = self._sent[target] = self._sent.get(target, 0) + 1

@@ -13,7 +13,7 @@ from typing import Any
 
 from mobula._library_api.torch_store import listening_on
 from mobula._session.address import advertised_host
-from mobula.util.collective._group import Group
+from mobula.util.collective._group import Group, collect
 from mobula.util.collective.types import ReduceOp
 
 DEVICE_TYPE = "cuda"
@@ -129,7 +129,7 @@ class Communicators:
         if self._whole is None:
             group.begin(f"{operation} on a GPU", tensor)
             store = self._serve() if group.rank == 0 else None
-            address = group.share(None if store is None else (store.host, store.port))[0]
+            address = collect(group.offer(None if store is None else (store.host, store.port))).offers[0]
             self._whole = self._open(
                 self._dial(address) if store is None else store, group.rank, group.world_size, tensor.device
             )

@@ -1,6 +1,6 @@
 """The collective operations, and the functions that create and destroy groups.
 
-``_group``, ``_ring``, ``_tcp`` and ``_nccl`` move the arrays.
+``_cpu`` and ``_nccl`` move the arrays.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from typing import Any, NamedTuple
 import mobula
 from mobula._library_api.helper_actors import create_helper
 from mobula._session.address import get_node_ip_address
-from mobula.util.collective import _nccl, _ring
+from mobula.util.collective import _nccl
+from mobula.util.collective._cpu import CPUCollectives
 from mobula.util.collective._group import Group, Hub, form
 from mobula.util.collective._nccl import Communicators, as_tensor, is_on_gpu
-from mobula.util.collective._tcp import Connector
 from mobula.util.collective.types import Backend, ReduceOp
 
 __all__ = [
@@ -33,7 +33,7 @@ _NCCL_TIMEOUT_MS = 1_800_000
 
 
 _groups: dict[str, Group] = {}  # the groups that this process is in
-_connectors: dict[str, Connector] = {}  # their TCP connections
+_cpus: dict[str, CPUCollectives] = {}  # their operations on the CPU
 _communicators: dict[str, Communicators] = {}  # of the groups that have been given a tensor on a GPU
 
 
@@ -95,7 +95,7 @@ def _hub(group_name: str, world_size: int, rank_of: dict[str, int], settings: _S
 
 
 def _enter(group: Group) -> Group:
-    _groups[group.name], _connectors[group.name] = group, Connector(group)
+    _groups[group.name], _cpus[group.name] = group, CPUCollectives(group)
     return group
 
 
@@ -116,8 +116,8 @@ def init_collective_group(
     """Joins a group as one of its ranks. Every rank must call this function.
 
     ``gloo_timeout`` is how long a rank waits for the other ranks in an operation, in milliseconds. The value of the
-    first rank to join applies. If all ranks pass ``encrypt=False``, large allreduces and broadcasts use plain TCP
-    between machines, as gloo does, which is faster.
+    first rank to join applies. If all ranks pass ``encrypt=False``, they use plain TCP between machines instead of TLS,
+    as gloo does. That needs less CPU time.
 
     With the backend "nccl", or with neither a backend nor ``encrypt=True``, the group also takes tensors on GPUs. They
     travel unencrypted. The default timeout is 30 minutes with "nccl", and otherwise two minutes.
@@ -202,7 +202,7 @@ def destroy_collective_group(group_name: str = "default") -> None:
     The group's actor stops when no process uses the group.
     """
     if _groups.pop(group_name, None) is not None:
-        _connectors.pop(group_name).close()
+        _cpus.pop(group_name).close()
     _declared.pop(group_name, None)
     if group_name in _communicators:
         _communicators.pop(group_name).close()
@@ -287,8 +287,7 @@ def allreduce(tensor: Any, group_name: str = "default", op: ReduceOp = ReduceOp.
         _gpus(group).allreduce(as_tensor(tensor), op)
         return
     with _target(tensor) as array:
-        group.begin(f"allreduce with {op.name}", array)
-        _ring.allreduce(group, _connectors[group_name], array, op)
+        _cpus[group_name].allreduce(array, op)
 
 
 def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
@@ -299,8 +298,7 @@ def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: Redu
         _gpus(group).reduce(as_tensor(tensor), dst_rank, op)
         return
     with _target(tensor) if group.rank == dst_rank else contextlib.nullcontext(_array(tensor).copy()) as array:
-        group.begin(f"reduce to {dst_rank} with {op.name}", array)
-        _ring.reduce(group, array, op, wanted=group.rank == dst_rank)
+        _cpus[group_name].reduce(array, dst_rank, op)
 
 
 def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> None:
@@ -311,8 +309,7 @@ def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> No
         _gpus(group).broadcast(as_tensor(tensor), src_rank)
         return
     with contextlib.nullcontext(_array(tensor)) if group.rank == src_rank else _target(tensor) as array:
-        group.begin(f"broadcast from {src_rank}", array)
-        _ring.broadcast(group, _connectors[group_name], array, src_rank)
+        _cpus[group_name].broadcast(array, src_rank)
 
 
 def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") -> None:
@@ -326,9 +323,8 @@ def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") 
     array = _array(tensor)
     with contextlib.ExitStack() as stack:
         targets = _alike([stack.enter_context(_target(t)) for t in tensor_list], array, group)
-        group.begin("allgather", array)
         targets[group.rank][...] = array
-        _ring.allgather(group, targets)
+        _cpus[group_name].allgather(targets)
 
 
 def reducescatter(
@@ -346,8 +342,7 @@ def reducescatter(
         return
     with _target(tensor) as array:
         sources = _alike([_array(t) for t in tensor_list], array, group)
-        group.begin(f"reducescatter with {op.name}", array)
-        _ring.reducescatter(group, array, sources, op)
+        _cpus[group_name].reducescatter(array, sources, op)
 
 
 def barrier(group_name: str = "default") -> None:
@@ -355,8 +350,7 @@ def barrier(group_name: str = "default") -> None:
     group = _group(group_name)
     if group_name in _communicators:
         _communicators[group_name].synchronize()
-    group.begin("barrier", None)
-    group.exchange(None, [])
+    _cpus[group.name].barrier()
 
 
 def synchronize(gpu_id: int) -> None:
