@@ -50,8 +50,7 @@ def connected(machines: list[int], *, encrypt: bool = False) -> Iterator[list[Me
         group = mock.Mock(rank=rank, world_size=size, timeout=240, share=functools.partial(share, rank))
         return _connect.connect(group, places)
 
-    with mock.patch.object(_connect, "_CONNECT_SECONDS", 60):
-        meshes = in_threads(connect, size)
+    meshes = in_threads(connect, size)
     try:
         yield meshes
     finally:
@@ -171,11 +170,11 @@ def test_the_certificate_of_another_group_is_refused() -> None:
     ours, theirs = (_tls.TLS(_tls.create_credentials(60)) for _ in range(2))
     secret = bytes(range(32))
     with socket.create_server(("127.0.0.1", 0)) as listener, futures.ThreadPoolExecutor() as threads:
-        port = _connect._Port(listener.getsockname(), secret)
         accepted = threads.submit(_connect._accept, listener, secret, ours, 60)
         with pytest.raises(ssl.SSLCertVerificationError):
-            _connect._dial(port, theirs, 60)
-        with _connect._dial(port, ours, 60) as dialled, accepted.result() as connection:
+            _connect._introduce(socket.create_connection(listener.getsockname()), secret, theirs, 60)
+        dialled = _connect._introduce(socket.create_connection(listener.getsockname()), secret, ours, 60)
+        with dialled, accepted.result() as connection:
             assert dialled.getsockname() == connection.getpeername()
 
 

@@ -145,7 +145,8 @@ def test_connected_ranks_do_not_call_the_hub(members: list[Any]) -> None:
 
 OBSTACLES = {
     "no port": (1, "socket.create_server", {"side_effect": OSError("cannot assign the address")}),
-    "firewall": (1, "mobula.util.collective._connect._dial", {"side_effect": ConnectionRefusedError("refused")}),
+    "firewall": (1, "socket.create_connection", {"side_effect": TimeoutError("timed out")}),
+    "no handshake": (1, "mobula.util.collective._connect._introduce", {"side_effect": ConnectionResetError("reset")}),
     "no program": (0, "mobula.util.collective._tls.find_binary", {"return_value": os.devnull}),
     "remote driver": (1, "mobula.util.collective._connect.session", {}),
 }
@@ -156,7 +157,7 @@ def sum_despite(rank: int, obstacle: str) -> tuple[int, int]:
     unlucky, target, behaviour = OBSTACLES[obstacle]
     with (
         mock.patch(target, **behaviour) if rank == unlucky else contextlib.nullcontext(),
-        mock.patch.object(_connect, "_CONNECT_SECONDS", 1),
+        mock.patch.object(_connect, "_HANDSHAKE_SECONDS", 1),
         mock.patch("mobula.util.collective._meeting.connect", side_effect=_connect.connect) as connect,
         joined(rank, obstacle, machines=True) as name,
     ):

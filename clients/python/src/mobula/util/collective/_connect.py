@@ -12,8 +12,10 @@ import logging
 import secrets
 import socket
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import NamedTuple
+from functools import partial
+from typing import Any, NamedTuple
 
 import mobula
 from mobula._session.address import get_node_ip_address
@@ -24,7 +26,8 @@ from mobula.util.collective._mesh import Mesh, distances
 from mobula.util.collective._tls import TLS, create_credentials
 
 _SECRET_BYTES = 16
-_CONNECT_SECONDS = 5
+_HANDSHAKE_SECONDS = 30
+_DIAL_SECONDS = 5
 """A firewall that drops packets delays a group's first operation by this time. TCP sends three attempts within it."""
 
 _log = logging.getLogger(__name__)
@@ -55,11 +58,19 @@ def connect(group: Group, places: list[Place]) -> Mesh | None:
     """Connects all ranks, or none of them. All ranks must call it with the places of all ranks."""
     if not all(place.address for place in places):
         return None
-    with contextlib.ExitStack() as opened:
-        mesh = _Connector(group, places, opened).connect()
-        if mesh is not None:
-            opened.pop_all()
+    with contextlib.ExitStack() as opened, contextlib.ExitStack() as listening:
+        try:
+            mesh = _Connector(group, places, opened).connect(listening)
+        except _UnreachableError as e:
+            if group.rank == 0:
+                _log.warning("group %r uses the slower object store, as its ranks cannot connect: %s", group.name, e)
+            return None
+        opened.pop_all()
         return mesh
+
+
+class _UnreachableError(Exception):
+    """Some rank could not open its links."""
 
 
 class _Connector:
@@ -69,7 +80,7 @@ class _Connector:
         self._group = group
         self._places = places
         self._opened = opened
-        self._seconds = min(_CONNECT_SECONDS, group.timeout / 4)  # The other ranks wait at the hub meanwhile.
+        self._seconds = min(_HANDSHAKE_SECONDS, group.timeout / 4)  # The other ranks wait at the hub meanwhile.
         one_machine = len({place.address for place in places}) == 1 or len({place.node for place in places}) == 1
         self._host = "127.0.0.1" if one_machine else places[group.rank].address
         self._encrypted = not one_machine and any(place.encrypt for place in places)
@@ -80,68 +91,73 @@ class _Connector:
         self._sources = [self._circle[distance] for distance in distances(group.world_size)]
         self._targets = [self._circle[-distance] for distance in distances(group.world_size)]
 
-    def connect(self) -> Mesh | None:
-        """Returns the mesh if every rank has succeeded. A rank that fails still takes part in the rounds."""
-        group = self._group
-        failure = mesh = None
-        credentials = b""
-        with contextlib.ExitStack() as listening:
-            listeners: list[socket.socket] = []
-            try:
-                family = socket.AF_INET6 if ":" in self._host else socket.AF_INET
-                for _ in self._sources:
-                    listeners.append(listening.enter_context(socket.create_server((self._host, 0), family=family)))
-                if self._encrypted and group.rank == 0:
-                    credentials = create_credentials(self._seconds)
-            except OSError as e:
-                failure = f"rank {group.rank}: {e}"
+    def connect(self, listening: contextlib.ExitStack) -> Mesh:
+        """Returns the mesh, or raises _UnreachableError on all ranks. The stack gets the listening sockets."""
+        listeners: list[socket.socket] = []
+        dialled: list[socket.socket] = []
+        outgoing: list[Link] = []
+        incoming: list[Link] = []
+
+        def listen() -> tuple[list[_Port], bytes]:
+            family = socket.AF_INET6 if ":" in self._host else socket.AF_INET
+            for _ in self._sources:
+                listeners.append(listening.enter_context(socket.create_server((self._host, 0), family=family)))
             own = [_Port(each.getsockname()[:2], secrets.token_bytes(2 * _SECRET_BYTES)) for each in listeners]
-            failures, ports, all_credentials = zip(*group.share((failure, own, credentials)), strict=True)
-            if not any(failures):
-                try:
-                    theirs = [ports[target][i] for i, target in enumerate(self._targets)]
-                    mesh = self._open(listeners, own, theirs, TLS(all_credentials[0]) if self._encrypted else None)
-                except (OSError, RuntimeError) as e:  # A RuntimeError means that no thread can be started.
-                    failure = f"rank {group.rank}: {e}"
-                failures = tuple(group.share(failure))
-        if not any(failures):
-            return mesh
-        if group.rank == 0:
-            _log.warning(
-                "the ranks of group %r cannot connect to each other (%s), so they use the slower object store",
-                group.name,
-                next(filter(None, failures)),
-            )
-        return None
+            return own, create_credentials(self._seconds) if self._encrypted and self._group.rank == 0 else b""
 
-    def _open(self, listeners: list[socket.socket], own: list[_Port], theirs: list[_Port], tls: TLS | None) -> Mesh:
-        """Opens all links at the same time, because each handshake needs both of its ranks."""
+        ports, credentials = zip(*self._together(listen), strict=True)
+        theirs = [ports[target][i] for i, target in enumerate(self._targets)]
 
-        def security(peer: int) -> TLS | None:
-            return None if self._places[peer].node == self._places[self._group.rank].node else tls
+        def dial() -> None:
+            for port in theirs:
+                connection = socket.create_connection(port.address, min(_DIAL_SECONDS, self._seconds / len(theirs)))
+                dialled.append(self._opened.enter_context(connection))
 
-        def dial(peer: int, port: _Port) -> Link:
-            return Link(self._opened.enter_context(_dial(port, security(peer), self._seconds)), peer)
+        self._together(dial)
 
-        def accept(peer: int, listener: socket.socket, port: _Port) -> Link:
-            return Link(self._opened.enter_context(_accept(listener, port.secret, security(peer), self._seconds)), peer)
+        def shake_hands() -> None:
+            tls = TLS(credentials[0]) if self._encrypted else None
+            # Each handshake needs both of its ranks, so all run at the same time.
+            with ThreadPoolExecutor(max(1, 2 * len(listeners)), "mobula-collective") as threads:
+                accepted = threads.map(
+                    partial(self._link, _accept, tls), self._sources, listeners, ports[self._group.rank]
+                )
+                outgoing.extend(threads.map(partial(self._link, _introduce, tls), self._targets, dialled, theirs))
+                incoming.extend(accepted)
 
-        with ThreadPoolExecutor(max(1, 2 * len(listeners)), "mobula-collective") as threads:
-            incoming = threads.map(accept, self._sources, listeners, own)
-            outgoing = threads.map(dial, self._targets, theirs)
-            return Mesh(self._circle, list(outgoing), list(incoming), self._encrypted)
+        self._together(shake_hands)
+        return Mesh(self._circle, outgoing, incoming, self._encrypted)
+
+    def _together(self, step: Callable[[], Any]) -> list[Any]:
+        """Runs a step, and returns its results on all ranks. If it fails on one rank, it fails on all."""
+        result = failure = None
+        try:
+            result = step()
+        except (OSError, RuntimeError) as e:  # A RuntimeError means that no thread can be started.
+            failure = f"rank {self._group.rank}: {e}"
+        results, failures = zip(*self._group.share((result, failure)), strict=True)
+        if any(failures):
+            raise _UnreachableError(next(filter(None, failures)))
+        return list(results)
+
+    def _link(
+        self, handshake: Callable[..., socket.socket], tls: TLS | None, peer: int, end: socket.socket, port: _Port
+    ) -> Link:
+        if self._places[peer].node == self._places[self._group.rank].node:
+            tls = None  # These bytes never leave the machine.
+        return Link(self._opened.enter_context(handshake(end, port.secret, tls, self._seconds)), peer)
 
 
-def _dial(port: _Port, tls: TLS | None, seconds: float) -> socket.socket:
-    """Returns a connection to a port whose owner has proved that it has the secret."""
+def _introduce(connection: socket.socket, secret: bytes, tls: TLS | None, seconds: float) -> socket.socket:
+    """Sends the first half of the secret, and returns the connection if the answer is the second half."""
     with contextlib.ExitStack() as opened:
-        connection = opened.enter_context(socket.create_connection(port.address, seconds))
+        connection.settimeout(seconds)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
             connection = opened.enter_context(tls.wrap(connection, server=False))
-        connection.sendall(port.secret[:_SECRET_BYTES])
-        if not _proves(connection, port.secret[_SECRET_BYTES:]):
-            raise ConnectionError(f"the process at {port.address[0]} is not a rank of the group")
+        connection.sendall(secret[:_SECRET_BYTES])
+        if not _proves(connection, secret[_SECRET_BYTES:]):
+            raise ConnectionError("another process has answered at the port of a rank")
         opened.pop_all()
         return connection
 
