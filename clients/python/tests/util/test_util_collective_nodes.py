@@ -24,6 +24,7 @@ from mobula.util.collective._group import INLINE_BYTES, Group
 from mobula.util.collective._store import PIECE_BYTES
 from mobula.util.collective.collective import _cpus
 
+LARGE_LENGTH = LARGE_BYTES // 8
 needs_addresses = pytest.mark.skipif(sys.platform != "linux", reason="other systems have one loopback address")
 
 
@@ -66,7 +67,7 @@ def members(module_cluster: Cluster) -> Iterator[list[Any]]:
     collective.destroy_collective_group()
 
 
-@pytest.mark.quick_cases("0-1", "32768-2", "32776-1", "98312-2", "1048584-2")
+@pytest.mark.quick_cases("0-1", "32768-2", "32776-1", "98312-2", "4194312-2")
 @pytest.mark.parametrize(
     ("size", "stride"),
     [
@@ -104,7 +105,7 @@ def connections(name: str) -> dict[int, socket.socket]:
     return {} if mesh is None else {link.peer: link._connection for link in mesh.outgoing}
 
 
-def check_sums(rank: int, name: str = "default", lengths: tuple[int, ...] = (5, LARGE_BYTES)) -> None:
+def check_sums(rank: int, name: str = "default", lengths: tuple[int, ...] = (5, LARGE_LENGTH)) -> None:
     for length in lengths:
         arrays = np.random.default_rng(length).integers(0, 1000, (3, length))
         collective.allreduce(own := arrays[rank].copy(), name)
@@ -188,7 +189,7 @@ def test_arrays_of_more_than_numbers_go_through_the_store(members: list[Any]) ->
 def disagree(rank: int) -> None:
     collective.barrier()
     for odd, error in (
-        (lambda: collective.allreduce(np.ones(LARGE_BYTES)), "has an array of"),
+        (lambda: collective.allreduce(np.ones(LARGE_LENGTH)), "has an array of"),
         (lambda: collective.allreduce(np.ones(3, np.int64)), "has an array of"),
         (lambda: collective.allreduce(np.ones(3), op=collective.ReduceOp.MAX), "the same calls"),
         (collective.barrier, "the same calls"),
@@ -257,7 +258,7 @@ def sum_after_links_fail(rank: int, silently: bool, length: int) -> int:
     return len(connections("default"))
 
 
-@pytest.mark.parametrize("length", [5, LARGE_BYTES])
+@pytest.mark.parametrize("length", [5, LARGE_LENGTH])
 @pytest.mark.parametrize("silently", [False, True])
 def test_links_that_fail_between_operations_are_replaced(members: list[Any], silently: bool, length: int) -> None:
     assert everywhere(members, sum_after_links_fail, silently, length) == [2] * 3
@@ -267,7 +268,7 @@ def sum_while_rank_one_fails(rank: int) -> str:
     """Returns the error of the first allreduce."""
     fails = mock.patch.object(_ring.Ring, "_move", side_effect=KeyError) if rank == 1 else contextlib.nullcontext()
     with fails, pytest.raises((KeyError, ConnectionError)) as error:
-        collective.allreduce(np.ones(LARGE_BYTES))
+        collective.allreduce(np.ones(LARGE_LENGTH))
     check_sums(rank)
     return error.typename
 

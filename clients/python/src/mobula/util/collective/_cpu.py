@@ -18,7 +18,7 @@ from mobula.util.collective._ring import Ring
 from mobula.util.collective._store import Store
 from mobula.util.collective.types import ReduceOp
 
-LARGE_BYTES = 1 << 20
+LARGE_BYTES = 4 << 20
 """From this size on, saving a copy gains more than the messages cost that shared memory and zero-copy sending need."""
 _FUNCTIONS = {ReduceOp.SUM: "add", ReduceOp.PRODUCT: "multiply", ReduceOp.MIN: "minimum", ReduceOp.MAX: "maximum"}
 
