@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import errno
 import functools
@@ -18,8 +19,8 @@ import numpy as np
 import pytest
 
 from mobula.util.collective import ReduceOp, _connect, _cpu, _ring, _tls, _zerocopy
-from mobula.util.collective._group import INLINE_BYTES, Group
-from mobula.util.collective._link import Link
+from mobula.util.collective._group import INLINE_BYTES, Group, Hub
+from mobula.util.collective._link import Link, LinkError
 from mobula.util.collective._mesh import Mesh
 from mobula.util.collective._ring import Ring
 
@@ -140,13 +141,22 @@ def test_a_rank_that_gathers_into_one_array_forwards_the_right_data() -> None:
 
 
 def test_a_rank_that_falls_silent_in_an_operation_is_named() -> None:
-    with connected([0, 0]) as meshes, pytest.raises(TimeoutError, match="rank 1 made no progress"):
+    with connected([0, 0]) as meshes, pytest.raises(LinkError, match="rank 1 is silent"):
         Ring(meshes[0], 0.05).allreduce(np.ones(100), np.add)
+
+
+async def test_the_hub_traces_a_failure_to_its_first_rank() -> None:
+    hub = Hub(5, {}, 60, True)
+    # Rank 2 is silent, so ranks 3 and 4 time out. Ranks 0 and 1 then find their links closed.
+    assert await asyncio.gather(hub.trace(4, 7, 3, True), hub.trace(3, 7, 2, True)) == [(2, True)] * 2
+    assert [await hub.trace(0, 7, 4, False), await hub.trace(1, 7, 0, False)] == [(2, True)] * 2
+    # In a later operation, only the link between ranks 0 and 1 breaks.
+    assert [await hub.trace(0, 8, 1, False), await hub.trace(1, 8, 0, False)] == [(1, False), (0, False)]
 
 
 def test_a_message_of_another_operation_is_refused() -> None:
     def share(rank: int) -> None:
-        with pytest.raises(ConnectionError, match="is in operation"):
+        with pytest.raises(LinkError):
             meshes[rank].share(rank, b"", 60, mock.Mock())
 
     with connected([0, 0]) as meshes:
@@ -210,7 +220,7 @@ def test_a_broadcast_fails_if_its_source_is_interrupted_after_sending(rings: lis
     with mock.patch("mobula.util.collective._mesh.wait", side_effect=InterruptedError), pytest.raises(InterruptedError):
         broadcast_without_copy(rings[0], np.ones(1000, np.uint8))
     rings[0]._mesh.close()
-    with pytest.raises(ConnectionError):
+    with pytest.raises(LinkError):
         broadcast_without_copy(rings[1], np.zeros(1000, np.uint8))
 
 

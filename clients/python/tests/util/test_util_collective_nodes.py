@@ -267,7 +267,11 @@ def test_links_that_fail_between_operations_are_replaced(members: list[Any], sil
 def sum_while_rank_one_fails(rank: int) -> str:
     """Returns the error of the first allreduce."""
     fails = mock.patch.object(_ring.Ring, "_move", side_effect=KeyError) if rank == 1 else contextlib.nullcontext()
-    with fails, pytest.raises((KeyError, ConnectionError)) as error:
+    with (
+        fails,
+        mock.patch("mobula.util.collective._group._TRACE_SECONDS", 60),
+        pytest.raises(KeyError) if rank == 1 else pytest.raises(ConnectionError, match="rank 1 failed") as error,
+    ):
         collective.allreduce(np.ones(LARGE_LENGTH))
     check_sums(rank)
     return error.typename

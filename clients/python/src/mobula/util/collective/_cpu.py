@@ -13,6 +13,7 @@ from typing import Any
 
 from mobula.util.collective._arrays import Combine, flattened, is_plain
 from mobula.util.collective._group import INLINE_BYTES, Group
+from mobula.util.collective._link import LinkError
 from mobula.util.collective._meeting import Meetings
 from mobula.util.collective._ring import Ring
 from mobula.util.collective._store import Store
@@ -139,9 +140,11 @@ class CPUCollectives:
             try:
                 with ring.zero_copy() if large and lend and not mesh.encrypted else contextlib.nullcontext():
                     yield ring
-            except BaseException:
-                meetings.close()  # Bytes of this operation may still be in the links.
-                raise
+            except BaseException as e:
+                with contextlib.closing(meetings):  # Bytes of this operation may still be in the links.
+                    if isinstance(e, LinkError):
+                        raise group.failure(e.peer, e.silent) from e
+                    raise
 
 
 def _function(op: ReduceOp) -> Combine:

@@ -7,14 +7,18 @@ the object store, so the hub sees only its ref.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import mobula
+from mobula.exceptions import RayError
 
 INLINE_BYTES = 32 << 10
 """An array up to this size travels inside a message."""
+_TRACE_SECONDS = 1
+"""A failed operation waits this long for the hub to name the cause."""
 
 Call = tuple[str, str]
 """The description of an operation, and the form of its array."""
@@ -79,6 +83,7 @@ class Hub:
         self._timeout = timeout
         self._rank_of = rank_of  # actor id to rank, of a group that was declared from outside
         self._rounds: dict[_Key, _Round] = {}  # those that still lack a rank
+        self._faults: dict[int, tuple[int, int, bool]] = {}  # by rank: the arguments of its last call of `trace`
         self._mail: dict[tuple[int, int, int], asyncio.Future[Any]] = {}
 
     async def join(self, actor_id: str | None) -> tuple[int, float, bool, int | None]:
@@ -131,6 +136,20 @@ class Hub:
             current.arrivals.pop(rank).released.set()
             if not current.arrivals:
                 del self._rounds[key]
+
+    async def trace(self, rank: int, operation: int, peer: int, silent: bool) -> tuple[int, bool]:
+        """Records that a rank has lost its peer, and returns the rank that failed first, and whether it was silent.
+
+        A rank calls this before it closes its own links, so the records lead from each rank to the first failure.
+        """
+        self._faults[rank] = operation, peer, silent
+        if silent:
+            await asyncio.sleep(_TRACE_SECONDS / 2)  # The other ranks time out at about the same time.
+        for _ in range(self._world_size):  # The two ends of a link may name each other.
+            if peer not in self._faults or self._faults[peer][0] != operation or self._faults[peer][1] == rank:
+                break
+            _, peer, silent = self._faults[peer]
+        return peer, silent
 
     def _slot(self, key: tuple[int, int, int]) -> asyncio.Future[Any]:
         if key not in self._mail:
@@ -188,6 +207,15 @@ class Group:
     def withdraw(self) -> None:
         """Takes back what `offer` has offered, without waiting for the hub."""
         self._hub.withdraw.remote((self.operations, 0), self.rank)
+
+    def failure(self, peer: int, silent: bool) -> OSError:
+        """Returns the error of an operation in which a peer has closed its link or fallen silent."""
+        with contextlib.suppress(RayError):  # The hub may have failed together with that rank.
+            cause = self._hub.trace.remote(self.rank, self.operations, peer, silent)
+            peer, silent = mobula.get(cause, timeout=_TRACE_SECONDS)
+        if silent:
+            return TimeoutError(f"rank {peer} made no progress for {self.timeout:g} s")
+        return ConnectionError(f"rank {peer} failed during the operation, so the array may be partly overwritten")
 
     def exchange(self, array: Any, sources: list[int]) -> list[Any]:
         """Offers an array, or None, and returns those of some ranks as read-only views."""

@@ -15,8 +15,17 @@ _KEEPALIVE_SECONDS = 60
 """Firewalls forget a connection that is idle for some minutes, as it may be between two operations."""
 
 
+class LinkError(Exception):
+    """A link is unusable. Its peer may only have closed it because another rank has failed."""
+
+    def __init__(self, peer: int, *, silent: bool = False) -> None:
+        super().__init__(f"the link with rank {peer} is {'silent' if silent else 'broken'}")
+        self.peer = peer
+        self.silent = silent
+
+
 class Link:
-    """A connection whose calls never block. They raise ConnectionError if it is broken."""
+    """A connection whose calls never block. They raise LinkError if it is broken."""
 
     def __init__(self, connection: socket.socket, peer: int) -> None:
         self.peer = peer  # the rank at the other end
@@ -54,7 +63,7 @@ class Link:
         except OSError as e:
             if e.errno is None:  # A signal handler has raised it.
                 raise
-            raise self._broken() from e
+            raise LinkError(self.peer) from e
 
     def receive(self, into: memoryview) -> int:
         """Fills the start of a buffer with what has arrived, and returns how many bytes that were."""
@@ -63,18 +72,15 @@ class Link:
             while filled < len(into):  # TLS returns one record of 16 KiB at a time.
                 received = self._connection.recv_into(into[filled:])
                 if not received:
-                    raise self._broken()
+                    raise LinkError(self.peer)
                 filled += received
         except _WOULD_BLOCK:
             pass
         except OSError as e:
             if e.errno is None:
                 raise
-            raise self._broken() from e
+            raise LinkError(self.peer) from e
         return filled
-
-    def _broken(self) -> ConnectionError:
-        return ConnectionError(f"rank {self.peer} failed during the operation, so the array may be partly overwritten")
 
 
 def wait(sending: Link | None, receiving: Link | None, seconds: float) -> bool:

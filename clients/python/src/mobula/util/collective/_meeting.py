@@ -29,6 +29,7 @@ from mobula._session.process import session
 from mobula._session.shared_types import Waiter
 from mobula.util.collective._connect import Place, connect, locate
 from mobula.util.collective._group import Answer, Group, check_calls, collect
+from mobula.util.collective._link import LinkError
 from mobula.util.collective._mesh import Mesh
 
 _PATIENCE_SECONDS = 0.1
@@ -99,7 +100,7 @@ class Meetings:
                 collect(answer)
                 deadline = min(deadline, time.monotonic() + min(_SILENCE_SECONDS, group.timeout / 4))
                 if time.monotonic() > deadline:
-                    raise ConnectionError(f"the link of rank {peer} is silent")
+                    raise LinkError(peer, silent=True)
 
         head = "\0".join(group.call).encode()
         message = head + b"\0" + (b"-" if offer.payload is None else b"+" + offer.payload)
@@ -108,7 +109,7 @@ class Meetings:
                 messages = mesh.share(group.operations, message, min(_PATIENCE_SECONDS, group.timeout / 4), stalled)
         except BaseException as e:
             self.close()  # Bytes of this meeting may still be in the links.
-            if not isinstance(e, ConnectionError):
+            if not isinstance(e, LinkError):
                 raise
         else:
             if answer is not None:

@@ -11,7 +11,7 @@ import struct
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from mobula.util.collective._link import Link, wait
+from mobula.util.collective._link import Link, LinkError, wait
 
 _HEADER = struct.Struct("<QQ")  # the number of the operation, and the size of the rest
 
@@ -70,7 +70,7 @@ def _swap(
         if received is None and not unfilled:
             theirs, size = _HEADER.unpack(header)
             if theirs != operation:
-                raise ConnectionError(f"rank {incoming.peer} is in operation {theirs}, not in {operation}")
+                raise LinkError(incoming.peer)  # The frame is left from an operation that has failed.
             unfilled = memoryview(received := bytearray(size))
         if not sent and not filled and not wait(outgoing if unsent else None, incoming if unfilled else None, patience):
             stalled(incoming.peer if unfilled else outgoing.peer)

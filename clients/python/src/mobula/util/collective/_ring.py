@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple
 
 from mobula.util.collective._arrays import Combine, pieces
-from mobula.util.collective._link import wait
+from mobula.util.collective._link import LinkError, wait
 from mobula.util.collective._mesh import Mesh
 
 PIECE_BYTES = 4 << 20
@@ -57,7 +57,7 @@ class Ring:
         with self._next.zero_copy():
             yield
         for _ in range(2):
-            self._mesh.share(0, b"", self._timeout, self._time_out)
+            self._mesh.share(0, b"", self._timeout, _time_out)
 
     def allreduce(self, flat: Any, combine: Combine) -> None:
         """Replaces an array by the combination of the arrays of all ranks."""
@@ -156,11 +156,12 @@ class Ring:
         if received or not (unsent or into):
             return received
         if not wait(self._next if unsent else None, self._previous if into else None, self._timeout):
-            self._time_out((self._previous if into else self._next).peer)
+            _time_out((self._previous if into else self._next).peer)
         return 0
 
-    def _time_out(self, peer: int) -> None:
-        raise TimeoutError(f"rank {peer} made no progress for {self._timeout:g} s")
+
+def _time_out(peer: int) -> None:
+    raise LinkError(peer, silent=True)
 
 
 def _gathering(parts: list[Any]) -> list[_Step]:
