@@ -271,7 +271,9 @@ func (c *cluster) handle(nc *transport.Conn) {
 	case nc.Protocol == kernel.ProtocolState:
 		c.answers.queue.Put(nc)
 	default:
-		c.applyLease(nc, nc.Protocol)
+		if c.applyLease(nc, nc.Protocol); nc.Protocol == kernel.ProtocolBulk {
+			_ = transport.KeepQueueShort(nc) // Without it, the connection works too.
+		}
 		if err := c.node.ServeNode(nc, nc.Node, nc.Protocol); err != nil {
 			c.log.Debug("a connection of another node ended", "node", nc.Node, "protocol", nc.Protocol, "error", err)
 		}

@@ -45,6 +45,20 @@ func Outlast(nc net.Conn, lease time.Duration) error {
 	return setSilence(tcp, lease, interval)
 }
 
+// unsentMax is enough to keep a link of 10 Gbit/s busy while the next piece of a value is encrypted.
+const unsentMax = 256 << 10
+
+// KeepQueueShort keeps the kernel from buffering megabytes of a connection's data. Such bytes delay a value that is
+// needed urgently, and they are sent in vain if their reader moves to another source.
+func KeepQueueShort(nc net.Conn) error {
+	if queue := tlsbatch.Of(nc); queue != nil {
+		if tcp, ok := queue.Conn.(*net.TCPConn); ok {
+			return limitUnsent(tcp, unsentMax)
+		}
+	}
+	return nil
+}
+
 // setSilence closes a connection whose peer has acknowledged nothing for limit. An idle connection sends a probe at
 // each interval.
 func setSilence(tcp *net.TCPConn, limit, interval time.Duration) error {

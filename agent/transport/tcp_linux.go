@@ -27,14 +27,23 @@ func limitRetransmissionDelay(tcp *net.TCPConn, limit time.Duration) bool {
 	return setMilliseconds(tcp, tcpRTOMaxMs, min(limit, rtoMax)) == nil
 }
 
+// limitUnsent makes a write wait while the kernel has more than some bytes that it has not begun to send.
+func limitUnsent(tcp *net.TCPConn, bytes int) error {
+	return setOption(tcp, unix.TCP_NOTSENT_LOWAT, bytes)
+}
+
 func setMilliseconds(tcp *net.TCPConn, option int, d time.Duration) error {
+	return setOption(tcp, option, int(d.Milliseconds()))
+}
+
+func setOption(tcp *net.TCPConn, option, value int) error {
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return err
 	}
 	var set error
 	err = raw.Control(func(fd uintptr) {
-		set = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, int(d.Milliseconds()))
+		set = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, option, value)
 	})
 	return errors.Join(err, set)
 }

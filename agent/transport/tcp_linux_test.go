@@ -45,11 +45,18 @@ func TestVanishedMachinesAreNoticed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var silent, idle int
+		if err := KeepQueueShort(end); err != nil {
+			t.Fatal(err)
+		}
+		var silent, idle, unsent int
 		err = raw.Control(func(fd uintptr) {
 			silent, _ = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) // 0 is wrong too
 			idle, _ = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_KEEPIDLE)
+			unsent, _ = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT)
 		})
+		if unsent != unsentMax {
+			t.Errorf("%T buffers %d unsent bytes", end, unsent)
+		}
 		if err != nil || silent != 5000 || idle != 2 {
 			t.Errorf("%T waits %d ms for receipts and %d s before probes, %v", end, silent, idle, err)
 		}
