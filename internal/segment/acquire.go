@@ -40,9 +40,27 @@ func wake(served []*waiter) {
 // Acquire allocates like Alloc, and asks the node for a segment when none has room. It waits for the node, or for space
 // that is freed in this process, until ctx ends.
 func (w *Writer) Acquire(ctx context.Context, size uint64) (Block, []byte, error) {
-	b, buf, err := w.Alloc(size)
+	return w.backAll(w.awaitPlace(ctx, size))
+}
+
+// AcquireUnbacked is Acquire for a caller that fills the buffer gradually. Allocating a gigabyte takes as long as
+// receiving it over a fast network, so the caller can do both at the same time. It must call back(n) before it writes
+// the first n bytes. If that fails, it must free the block.
+func (w *Writer) AcquireUnbacked(
+	ctx context.Context, size uint64,
+) (b Block, buf []byte, back func(n uint64) error, err error) {
+	a, b, err := w.awaitPlace(ctx, size)
+	if err != nil {
+		return Block{}, nil, nil, err
+	}
+	return b, a.segment.bytes(b.Offset, b.Size), func(n uint64) error { return a.segment.Back(b.Offset + n) }, nil
+}
+
+// awaitPlace places an object, and asks the node for a segment when none has room.
+func (w *Writer) awaitPlace(ctx context.Context, size uint64) (*arena, Block, error) {
+	a, b, err := w.reserve(size)
 	if need := new(NeedGrantError); !errors.As(err, &need) {
-		return b, buf, err
+		return a, b, err
 	}
 	wt := &waiter{size: size, ready: make(chan struct{}), turn: make(chan struct{}, 1)}
 	w.enqueue(wt)
@@ -51,7 +69,7 @@ func (w *Writer) Acquire(ctx context.Context, size uint64) (Block, []byte, error
 		case <-wt.ready:
 			return w.served(wt)
 		case <-ctx.Done():
-			return Block{}, nil, w.leave(wt, cause.Of(ctx))
+			return nil, Block{}, w.leave(wt, cause.Of(ctx))
 		case <-wt.turn:
 			err := w.ask(ctx, wt)
 			w.endTurn(wt)
@@ -59,7 +77,7 @@ func (w *Writer) Acquire(ctx context.Context, size uint64) (Block, []byte, error
 				if wt.isReady() {
 					return w.served(wt)
 				}
-				return Block{}, nil, w.leave(wt, err)
+				return nil, Block{}, w.leave(wt, err)
 			}
 		}
 	}
@@ -171,14 +189,11 @@ func (w *Writer) leave(wt *waiter, err error) error {
 }
 
 // served returns the result of a waiter that has its reply. If the waiter also has a turn, the turn is passed on.
-func (w *Writer) served(wt *waiter) (Block, []byte, error) {
+func (w *Writer) served(wt *waiter) (*arena, Block, error) {
 	w.mu.Lock()
 	w.returnTurn(wt)
 	w.mu.Unlock()
-	if wt.reply.err != nil {
-		return Block{}, nil, wt.reply.err
-	}
-	return w.back(wt.reply.arena, wt.reply.block)
+	return wt.reply.arena, wt.reply.block, wt.reply.err
 }
 
 // serve allocates space for the waiters, oldest first. It returns the served waiters, which the caller must wake after

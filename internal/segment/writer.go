@@ -139,21 +139,23 @@ func NewWriter(cfg WriterConfig, g Granter) *Writer {
 
 // Alloc allocates an object of size bytes in an existing segment. It returns the object's block and its memory, whose
 // content is arbitrary. If there is no room, the error is a *NeedGrantError.
-func (w *Writer) Alloc(size uint64) (Block, []byte, error) {
+func (w *Writer) Alloc(size uint64) (Block, []byte, error) { return w.backAll(w.reserve(size)) }
+
+// reserve places an object like Alloc, but allocates no memory for it.
+func (w *Writer) reserve(size uint64) (*arena, Block, error) {
 	if err := checkSize(size); err != nil {
-		return Block{}, nil, err
+		return nil, Block{}, err
 	}
 	w.mu.Lock()
+	defer w.mu.Unlock()
 	if w.closed {
-		w.mu.Unlock()
-		return Block{}, nil, ErrClosed
+		return nil, Block{}, ErrClosed
 	}
 	a, b, ok := w.place(size)
-	w.mu.Unlock()
 	if !ok {
-		return Block{}, nil, &NeedGrantError{Bytes: size}
+		return nil, Block{}, &NeedGrantError{Bytes: size}
 	}
-	return w.back(a, b)
+	return a, b, nil
 }
 
 func checkSize(size uint64) error {
@@ -163,8 +165,12 @@ func checkSize(size uint64) error {
 	return nil
 }
 
-// back allocates memory for a block that was just placed, and returns the block with its buffer.
-func (w *Writer) back(a *arena, b Block) (Block, []byte, error) {
+// backAll allocates memory for a block that was just placed, and returns the block with its buffer. err is the error of
+// placing it.
+func (w *Writer) backAll(a *arena, b Block, err error) (Block, []byte, error) {
+	if err != nil {
+		return Block{}, nil, err
+	}
 	if err := a.segment.Back(b.End()); err != nil {
 		err = errors.Join(fmt.Errorf("allocate object of %d bytes: %w", b.Size, err), w.Free(b))
 		_, trimErr := w.Trim(0) // Release the memory that was backed, or the machine would stay full.

@@ -118,13 +118,13 @@ func (lc *Locations) pull(o *ownership.Object, then func()) {
 func (lc *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
 	defer p.cancel(nil)
 	writer := lc.puller.Segments()
-	b, memory, err := writer.Acquire(ctx, t.value.Size)
+	b, memory, back, err := writer.AcquireUnbacked(ctx, t.value.Size)
 	if err != nil {
 		p.download.Close(err)
 		lc.Loop.Locked(func() { lc.finish(t, p, b, err) })
 		return
 	}
-	p.download.Into(memory)
+	p.download.IntoUnbacked(memory, back)
 	lc.Loop.Locked(func() {
 		lc.progress.at = lc.Loop.Now()
 		if j := kernel.JobOf(t.object); j != nil {
@@ -150,8 +150,8 @@ func (lc *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
 		lc.filling--
 		stored = lc.finish(t, p, b, err)
 	})
-	if !stored {
-		lc.puller.Free([]segment.Block{b}, false)
+	if !stored { // If the machine is out of memory, it gets the empty segments back.
+		lc.puller.Free([]segment.Block{b}, errors.Is(err, transfer.ErrNoBuffer))
 	}
 }
 

@@ -18,7 +18,8 @@ type Download struct {
 
 	mu      sync.Mutex // guards the fields below
 	to      []byte
-	have    []int64 // for each range, the length of its prefix that has arrived
+	prepare func(n uint64) error // see IntoUnbacked
+	have    []int64              // for each range, the length of its prefix that has arrived
 	waiters []*waiter
 	closed  error
 }
@@ -35,10 +36,14 @@ func NewDownload(size int64, received *atomic.Uint64) *Download {
 }
 
 // Into sets the buffer, which must have the download's size. It must be called once, before Client.Resume.
-func (d *Download) Into(to []byte) {
+func (d *Download) Into(to []byte) { d.IntoUnbacked(to, func(uint64) error { return nil }) }
+
+// IntoUnbacked is Into for a buffer that has no memory yet. Client.Resume calls prepare before it requests any of the
+// first n bytes. If that fails, it returns an error that wraps ErrNoBuffer.
+func (d *Download) IntoUnbacked(to []byte, prepare func(n uint64) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.to = to
+	d.to, d.prepare = to, prepare
 }
 
 // Close makes the readers of Source fail with cause. After Close returns, they no longer use the buffer.

@@ -79,7 +79,9 @@ func (f *fetch) run(ctx context.Context) error {
 	f.template.fetch = c.fetches.Add(1)
 	f.ended, f.failures = make(chan *call, rangesAhead*len(c.conns)), make([]failures, len(c.conns))
 	for began := time.Now(); len(f.wanted)+len(f.calls) > 0; {
-		f.request()
+		if err := f.request(); err != nil {
+			return err
+		}
 		x, err := f.next(ctx, began)
 		if err == nil {
 			err = f.handle(ctx, x)
@@ -92,21 +94,26 @@ func (f *fetch) run(ctx context.Context) error {
 }
 
 // request starts as many calls as the connections take.
-func (f *fetch) request() {
+func (f *fetch) request() error {
 	open := make([]int, len(f.failures))
 	for _, x := range f.calls {
 		open[x.index]++
 	}
 	for len(f.wanted) > 0 {
 		x := &call{request: f.template, download: f.download, to: f.to, ended: f.ended, left: f.wanted[0]}
-		x.byteRange = x.left
+		if x.byteRange = x.left; x.length > 0 {
+			if err := f.download.prepare(uint64(x.offset + x.length)); err != nil {
+				return fmt.Errorf("%w: %w", ErrNoBuffer, err)
+			}
+		}
 		i := f.client.start(x, open)
 		if i < 0 {
-			return
+			break
 		}
 		open[i]++
 		f.calls, f.wanted = append(f.calls, openCall{x, i}), f.wanted[1:]
 	}
+	return nil
 }
 
 // next waits for a call to end.

@@ -48,9 +48,10 @@ func (p *Pull) ReadFrom(from From) {
 	}
 }
 
-// Run reads until the download is complete or ctx is cancelled. If the current source fails, Run calls failed, and
-// waits for another source. progress says whether the source has delivered any bytes. Run holds lock during that call.
-// The callers of ReadFrom must hold it too, so that they never hear of a source that they have replaced.
+// Run reads until the download is complete, its buffer fails or ctx is cancelled. If the current source fails, Run
+// calls failed, and waits for another source. progress says whether the source has delivered any bytes. Run holds lock
+// during that call. The callers of ReadFrom must hold it too, so that they never hear of a source that they have
+// replaced.
 func (p *Pull) Run(ctx context.Context, lock func(func()), failed func(err error, progress bool)) error {
 	for {
 		select {
@@ -60,7 +61,7 @@ func (p *Pull) Run(ctx context.Context, lock func(func()), failed func(err error
 		}
 		before := p.download.Bytes()
 		from, err := p.read(ctx)
-		if err == nil || ctx.Err() != nil {
+		if err == nil || ctx.Err() != nil || errors.Is(err, ErrNoBuffer) {
 			return err
 		}
 		lock(func() {

@@ -148,3 +148,24 @@ func (p pausing) Write(b []byte) (int, error) {
 	rest, restError := p.Conn.Write(b[half:])
 	return half + rest, errors.Join(err, restError)
 }
+
+func TestAPullPreparesItsBufferWhileTheBytesArrive(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		data, full := noise(1, 8*rangeBytes), errors.New("the machine is out of memory")
+		d := NewDownload(int64(len(data)), new(atomic.Uint64))
+		d.IntoUnbacked(make([]byte, len(data)), func(n uint64) error {
+			if n > 7*rangeBytes {
+				return full
+			}
+			return nil
+		})
+		p := NewPull(d)
+		client, _ := behindLink(t, 50e6, has(map[byte][]byte{0: data}))
+		p.ReadFrom(From{Client: client, Key: object(0)})
+		err := p.Run(t.Context(), unlocked, func(err error, _ bool) { t.Errorf("the source is blamed for %v", err) })
+		if !errors.Is(err, full) || d.Bytes() < rangeBytes || d.Bytes() > 7*rangeBytes {
+			t.Errorf("%d bytes have arrived, and the error is %v", d.Bytes(), err)
+		}
+	})
+}

@@ -83,6 +83,8 @@ var (
 	ErrStalled = errors.New("the remote node sent nothing")
 	// ErrNotYet means that the remote node answers, but has itself been waiting for the data for a long time.
 	ErrNotYet = errors.New("the remote node is still waiting for the data")
+	// ErrNoBuffer means that this node has no memory for the data. No other source would help.
+	ErrNoBuffer = errors.New("the buffer cannot be prepared")
 	// ErrClosed means that the Client was closed.
 	ErrClosed = errors.New("the client is closed")
 )
