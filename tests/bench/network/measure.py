@@ -15,16 +15,18 @@ from network.runs import CASES, run
 _BY_SIZE = ["one_value", "many_values", "by_value", "shuffle", "allreduce", "broadcast"]
 _EVERY = CASES["Mobula"]
 RUNS = {
-    "eight": (Setup(8, 25 * MB, 100 * MB), _EVERY),
-    "small": (Setup(8, 25 * MB, 10 * MB, part=150_000), _BY_SIZE),
-    "many": (Setup(24, 5 * MB, 20 * MB), _EVERY),
-    "distant": (Setup(8, 4 * MB, 20 * MB, round_trip_ms=20), ["plain_tcp", "shards", "urgent", *_BY_SIZE]),
+    "eight": (Setup(8, 15 * MB, 50 * MB), _EVERY),
+    "small": (Setup(8, 15 * MB, 10 * MB, part=150_000), _BY_SIZE),
+    "many": (Setup(24, 4 * MB, 16 * MB), [*_BY_SIZE, "working_dir", "slow_reader"]),
+    "distant": (Setup(8, 4 * MB, 16 * MB, round_trip_ms=20), ["plain_tcp", "shards", "urgent", *_BY_SIZE]),
 }
 """The hosts and the cases of each table. A process passes on each delayed frame, so "distant" has the slowest links."""
 
 
 def measure(table: str) -> None:
     setup, cases = RUNS[table]
+    if SYSTEM != "Mobula" and table != "eight":  # The other cases would take the peers many minutes.
+        cases = ["one_value", "allreduce"]
     if QUICK:
         setup = replace(setup, members=4, size=4 * MB)
         cases = [case for case in cases if case != "power_cut"]  # So small a value may have no relay.
