@@ -18,6 +18,9 @@ const (
 	// newPairShare is the share of a reader's other values that is added to the cost of a source from which it reads
 	// nothing yet. Many connections on one link overflow its queue, and TCP then sends many bytes twice.
 	newPairShare = 0.25
+	// avoidedMax is how many sources may fail for a reader before it is sent to the origin. A firewall may separate it
+	// from all other readers, and each attempt then takes a second.
+	avoidedMax = 3
 )
 
 // path describes how the bytes reach a copy.
@@ -31,6 +34,9 @@ type path struct {
 // choose returns the best source for a request. A nil copy stands for the origin, which is a candidate only if
 // withOrigin is set. An incomplete copy serves only receivers, and none from which it reads itself, directly or not.
 func (o *Object) choose(r Request, withOrigin bool) (best *replica, found bool) {
+	if withOrigin && len(r.Avoid) >= avoidedMax {
+		return nil, true
+	}
 	load, least := o.cfg.Load, math.Inf(1)
 	reader := load.hosts[r.From.Node]
 	own := float64(o.cfg.Size) * load.receivingSpeed(reader)

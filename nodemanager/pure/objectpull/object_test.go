@@ -21,3 +21,17 @@ func TestAReaderThatAsksThroughAnotherNodeDoesNotGetItsOwnFreedCopy(t *testing.T
 		t.Errorf("the owner names node %v as the source, want itself", source.Node)
 	}
 }
+
+func TestAReaderThatReachesNoOtherReaderIsSoonSentToTheOrigin(t *testing.T) {
+	t.Parallel()
+	o := New(Config{Size: 1 << 30, Load: new(Load)})
+	for i := range 100 {
+		o.Copied(linked(i))
+	}
+	r := Request{From: linked(100), Receiving: true}
+	for source := o.Locate(r)[0].Peer; source != (Peer{}); source = o.Locate(r)[0].Peer {
+		if r.Avoid = append(r.Avoid, source.Node); len(r.Avoid) > avoidedMax {
+			t.Fatalf("it is sent to more than %d other readers", avoidedMax)
+		}
+	}
+}
