@@ -123,7 +123,7 @@ def _start_ray(started: Lab) -> None:
     store_bytes = _store_bytes(started.setup)
     for host in (started.head, *started.members):
         host.must(f"mount -o remount,size={2 * store_bytes} /dev/shm", root=True)
-    address = "$(ip -4 -brief address show eth0 | grep -o '10[.0-9]*')"
+    address = "$(ip -4 -brief address show eth0 | grep -o '10[.][.0-9]*')"
     start = f"ray start --object-store-memory {store_bytes} --node-ip-address {address}"
     to_log = ">ray.log 2>&1 || { cat ray.log; false; }"  # Ray's processes would keep a pipe open.
     started.must(started.head, f"{start} --head --num-cpus 0 --include-dashboard false {to_log}")

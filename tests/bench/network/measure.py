@@ -25,7 +25,7 @@ RUNS = {
 
 def measure(table: str) -> None:
     setup, cases = RUNS[table]
-    if SYSTEM != "Mobula" and table != "eight":  # The other cases would take the peers many minutes.
+    if SYSTEM != "Mobula" and table == "many":  # The other cases would take the peers many minutes.
         cases = ["one_value", "allreduce"]
     if QUICK:
         setup = replace(setup, members=4, size=4 * MB)
