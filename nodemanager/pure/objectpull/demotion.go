@@ -18,7 +18,7 @@ const (
 	peakDecay = 0.95
 	// slowReportsMax is the number of slow reports in a row after which a node is demoted.
 	slowReportsMax = 3
-	// growth is the factor by which a rate must exceed the previous one to show that a connection is still starting.
+	// growth is the factor by which a rate must exceed the peak to show that a connection is still starting.
 	growth = 1.5
 	// slowReadersMax is how many readers of one node are demoted. If further ones are slow too, that node is the reason.
 	slowReadersMax = 2
@@ -39,9 +39,10 @@ func (l *Load) Report(node id.Node, rate float64) []Move {
 	if h == nil {
 		return nil
 	}
-	starting := rate > growth*h.rate
-	l.usual = max(l.usual, min(rate, h.rate)) // One report alone may count bytes that have waited in a buffer.
-	h.rate = rate
+	starting := rate > growth*h.peak
+	h.rate = (h.rate + rate) / 2 // One report alone may count bytes that have waited in a buffer.
+	h.received += rate
+	l.usual = max(l.usual, min(rate, h.rate))
 	l.setPeak(h, max(h.peak*peakDecay, rate))
 	supply, offered := l.bestSupply(h)
 	if h.slowReports++; supply == nil || starting || !l.isSlow(h, supply, offered) {
@@ -62,8 +63,10 @@ func (l *Load) isSlow(h *host, supply *replica, offered float64) bool {
 	switch {
 	case len(h.sources) > 1:
 		return !h.demoted && h.peak < slowShareOfMany*offered
-	case h.demoted: // It is only held up if it has been faster.
-		return h.rate < slowShare*h.peak
+	case supply.relayed() && supply.from.received < h.received+offered: // It waits for its source.
+		return false
+	case h.demoted: // It is only held up if it has been fast.
+		return h.peak >= slowShare*l.usual && h.rate < slowShareOfMany*offered
 	case !l.compared && !supply.relayed():
 		// The first node of a chain is the limit for all others, so only another node in its place can show that it is slow.
 		return true
@@ -102,7 +105,7 @@ func (l *Load) blame(h *host, c *replica) []Move {
 		return nil
 	case !c.relayed():
 		// If the next node in this place is no faster, the network has this speed now.
-		l.usual, l.compared = h.rate, true
+		l.usual, l.compared = h.peak, true
 	}
 	source.slowReaders++
 	return l.demote(h)

@@ -59,6 +59,7 @@ type links struct {
 	size      float64
 	events    map[time.Duration][]func()
 	moves     int
+	rng       *rand.Rand
 }
 
 // newLinks returns hosts, of which the first origins ones share the values between them.
@@ -66,7 +67,7 @@ func newLinks(t *testing.T, origins, readers, values int, size, rate float64, ro
 	t.Helper()
 	l := &links{
 		t: t, roundTrip: roundTrip, step: time.Duration(64e3/rate*1e6) * time.Microsecond, size: size,
-		byID: make(map[id.Node]*linkHost), events: make(map[time.Duration][]func()),
+		rng: rand.New(rand.NewPCG(1, 2)), byID: make(map[id.Node]*linkHost), events: make(map[time.Duration][]func()),
 	}
 	for i := range origins + readers {
 		h := &linkHost{id: id.Node{1, byte(i), byte(i >> 8)}, up: rate, down: rate}
@@ -126,8 +127,10 @@ func (l *links) read(h *linkHost, f *flow, source *linkHost) {
 
 // report sends a host's rate, for as long as it lacks values.
 func (l *links) report(h *linkHost) {
-	rate := (h.received - h.reported) / reportInterval.Seconds()
-	if h.reported = h.received; h.missing == 0 || h.off {
+	// Bytes arrive in bursts, and wait behind lost packets. So the rate of a slow link varies widely.
+	counted := max(h.reported, h.received-l.rng.Float64()*150e3)
+	rate := (counted - h.reported) / reportInterval.Seconds()
+	if h.reported = counted; h.missing == 0 || h.off {
 		return
 	}
 	l.after(reportInterval, func() { l.report(h) })
@@ -294,15 +297,16 @@ func TestASlowHostHarmsOnlyItself(t *testing.T) {
 		values   int
 		up, down float64
 	}{
-		{"both directions", 1, 5e6, 5e6},
-		{"only its sending", 1, 5e6, 50e6},
-		{"many values", 200, 5e6, 5e6},
+		{"both directions", 1, 0.1, 0.1},
+		{"only its sending", 1, 0.1, 1},
+		{"many values", 200, 0.1, 0.1},
 	} {
 		worst := 0.0
-		for place := 1; place <= 8; place++ {
-			l := newLinks(t, 1, 8, c.values, 100e6/float64(c.values), 50e6, time.Millisecond/2)
-			slow := l.hosts[place]
-			slow.up, slow.down = c.up, c.down
+		for run := range 32 {
+			rate := []float64{15e6, 50e6}[run/16]
+			l := newLinks(t, 1, 8, c.values, 100e6/float64(c.values), rate, time.Millisecond/2)
+			slow := l.hosts[1+run%8]
+			l.rng, slow.up, slow.down = rand.New(rand.NewPCG(uint64(run), 0)), c.up*rate, c.down*rate
 			worst = max(worst, l.run(l.hosts[1:], 10*time.Millisecond, slow))
 		}
 		if t.Logf("%s: the others take up to %.2f", c.name, worst); worst > 1.3 {
@@ -333,5 +337,17 @@ func TestOnlyTheFirstBroadcastTriesAnotherFirstReader(t *testing.T) {
 	second.load.usual, second.load.compared = first.load.usual, first.load.compared
 	if second.run(second.hosts[1:], 0, nil); first.moves != 2 || second.moves != 0 {
 		t.Errorf("the first broadcast has %d moves, and the second has %d", first.moves, second.moves)
+	}
+}
+
+func TestAHostThatBecomesSlowIsNoticedWithinASecond(t *testing.T) {
+	t.Parallel()
+	for place := 1; place <= 8; place++ {
+		l := newLinks(t, 1, 8, 1, 200e6, 50e6, time.Millisecond/2)
+		slow := l.hosts[place]
+		l.after(time.Second, func() { slow.up, slow.down = 5e6, 5e6 })
+		if lost := (l.run(l.hosts[1:], 10*time.Millisecond, slow) - 1) * 4; lost > 1 {
+			t.Errorf("host %d: the others lose %.2f s", place, lost)
+		}
 	}
 }

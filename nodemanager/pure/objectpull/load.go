@@ -29,7 +29,8 @@ type host struct {
 	serves  []*replica    // the copies that it sends
 	pending float64       // the sum of their charges
 
-	rate        float64 // its latest report
+	rate        float64 // the mean of its latest reports
+	received    float64 // the sum of its reports
 	slowReports int     // how many reports in a row were much below what its sources could send
 	slowReaders int     // how many nodes were demoted while they read from it
 
