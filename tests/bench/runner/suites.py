@@ -126,8 +126,8 @@ def network() -> list[Step]:
     path = f"{BENCH}:{ROOT / 'clients/python/tests'}"
     return [
         script(system, f"network/measure.py measure {table}", PYTHONPATH=path)
-        for table, peers in (("eight", ["gloo", "Ray"]), ("small", []), ("many", ["gloo", "Ray"]), ("distant", []))
-        for system in ("Mobula", *peers)
+        for system in ("Mobula", "gloo", "Ray")
+        for table in (("eight", "small", "many", "distant") if system == "Mobula" else ("eight", "many"))
     ]
 
 
