@@ -195,8 +195,9 @@ def disagree(rank: int) -> None:
         (collective.barrier, "the same calls"),
     ):
         array = np.ones(3)
-        with pytest.raises(ValueError, match=f"rank {0 if rank == 1 else 1} .*{error}"):
+        with pytest.raises(ValueError, match=f"rank {0 if rank == 1 else 1} .*{error}") as raised:
             odd() if rank == 1 else collective.allreduce(array)
+        assert isinstance(raised.value, mobula.exceptions.RayTaskError)
         assert (array == 1).all()
     check_sums(rank)
 
@@ -264,8 +265,8 @@ def test_links_that_fail_between_operations_are_replaced(members: list[Any], sil
     assert everywhere(members, sum_after_links_fail, silently, length) == [2] * 3
 
 
-def sum_while_rank_one_fails(rank: int) -> str:
-    """Returns the error of the first allreduce."""
+def sum_while_rank_one_fails(rank: int) -> bool:
+    """Returns whether the error of the first allreduce also has the classes that the object store gives it."""
     fails = mock.patch.object(_ring.Ring, "_move", side_effect=KeyError) if rank == 1 else contextlib.nullcontext()
     with (
         fails,
@@ -274,11 +275,11 @@ def sum_while_rank_one_fails(rank: int) -> str:
     ):
         collective.allreduce(np.ones(LARGE_LENGTH))
     check_sums(rank)
-    return error.typename
+    return isinstance(error.value, TimeoutError) and isinstance(error.value, mobula.exceptions.RayTaskError)
 
 
 def test_a_rank_that_fails_in_an_operation_fails_the_others_and_spoils_no_later_operation(members: list[Any]) -> None:
-    assert everywhere(members, sum_while_rank_one_fails) == ["ConnectionError", "KeyError", "ConnectionError"]
+    assert everywhere(members, sum_while_rank_one_fails) == [True, False, True]
 
 
 def sum_with_delays(rank: int) -> None:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import mobula
-from mobula.exceptions import RayError
+from mobula.exceptions import RayError, RayTaskError
 
 INLINE_BYTES = 32 << 10
 """An array up to this size travels inside a message."""
@@ -28,6 +28,15 @@ _Key = tuple[int, int]  # the number of an operation, and of a round within it
 def form(array: Any) -> str:
     """Returns the properties of an array that must be equal on all ranks."""
     return f"{array.dtype} {array.shape}"
+
+
+class RankFailedError(ConnectionError, TimeoutError):
+    """A rank has failed during an operation. Through the object store, that is a timeout, so programs catch either."""
+
+
+def as_from_hub(error: Exception) -> Exception:
+    """Returns an error as a call of the hub would raise it, so that programs catch the same on every transport."""
+    return RayTaskError("collective", f"{type(error).__name__}: {error}", error).as_instanceof_cause()
 
 
 def check_calls(call: Call, calls: Sequence[Call]) -> None:
@@ -55,7 +64,7 @@ def collect(answer: Any) -> Answer:
     """Waits for the ref that `Group.offer` has returned, and raises the round's error if it has one."""
     outcome: Answer | Exception = mobula.get(answer)
     if isinstance(outcome, Exception):
-        raise outcome
+        raise as_from_hub(outcome)
     return outcome
 
 
@@ -208,14 +217,16 @@ class Group:
         """Takes back what `offer` has offered, without waiting for the hub."""
         self._hub.withdraw.remote((self.operations, 0), self.rank)
 
-    def failure(self, peer: int, silent: bool) -> OSError:
+    def failure(self, peer: int, silent: bool) -> Exception:
         """Returns the error of an operation in which a peer has closed its link or fallen silent."""
         with contextlib.suppress(RayError):  # The hub may have failed together with that rank.
             cause = self._hub.trace.remote(self.rank, self.operations, peer, silent)
             peer, silent = mobula.get(cause, timeout=_TRACE_SECONDS)
         if silent:
-            return TimeoutError(f"rank {peer} made no progress for {self.timeout:g} s")
-        return ConnectionError(f"rank {peer} failed during the operation, so the array may be partly overwritten")
+            return as_from_hub(TimeoutError(f"rank {peer} made no progress for {self.timeout:g} s"))
+        return as_from_hub(
+            RankFailedError(f"rank {peer} failed during the operation, so the array may be partly overwritten")
+        )
 
     def exchange(self, array: Any, sources: list[int]) -> list[Any]:
         """Offers an array, or None, and returns those of some ranks as read-only views."""

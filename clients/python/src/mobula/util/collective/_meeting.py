@@ -28,7 +28,7 @@ from mobula._gen.session_pb2 import ROLE_WORKER
 from mobula._session.process import session
 from mobula._session.shared_types import Waiter
 from mobula.util.collective._connect import Place, connect, locate
-from mobula.util.collective._group import Answer, Group, check_calls, collect
+from mobula.util.collective._group import Answer, Group, as_from_hub, check_calls, collect
 from mobula.util.collective._link import LinkError
 from mobula.util.collective._mesh import Mesh
 
@@ -115,7 +115,10 @@ class Meetings:
             if answer is not None:
                 group.withdraw()
             fields = [each.split(b"\0", 2) for each in messages]
-            check_calls(group.call, [(operation.decode(), form.decode()) for operation, form, _ in fields])
+            try:
+                check_calls(group.call, [(operation.decode(), form.decode()) for operation, form, _ in fields])
+            except ValueError as e:
+                raise as_from_hub(e) from None
             return [rest[1:] if rest.startswith(b"+") else None for _, _, rest in fields]
         return collect(group.offer(offer, time.monotonic() - start) if answer is None else answer)
 
