@@ -146,8 +146,10 @@ func (*Load) move(slow *host, copies []*replica) (moves []Move) {
 // failed records that a reader has got nothing more from a node. The node counts as slow until it reports a rate. If it
 // has lost its power, its reader therefore takes its place.
 func (l *Load) failed(h *host) {
-	h.demoted, h.rate = true, 0
-	l.setPeak(h, 0)
+	if !h.demoted || h.peak > 0 { // The reader says so again for each of its values.
+		h.demoted, h.rate = true, 0
+		l.setPeak(h, 0)
+	}
 }
 
 func (l *Load) setPeak(h *host, peak float64) {

@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// unreachableFor is how long a node that has never answered is not tried again as an optional source.
+const unreachableFor = time.Minute
+
 // Config has the limits of a Client.
 type Config struct {
 	// Connections bounds the open connections; 0 means 4.
@@ -29,14 +32,16 @@ type Client struct {
 	root  context.Context
 	close context.CancelCauseFunc
 
-	slots   chan struct{} // has an element for each fetch in progress
-	fetches atomic.Uint32 // the number of the latest fetch
-	speed   speed
-	created time.Time
-	heardAt atomic.Int64 // when the remote node has last sent something, as the time since created
+	slots    chan struct{} // has an element for each fetch in progress
+	fetches  atomic.Uint32 // the number of the latest fetch
+	speed    speed
+	answered atomic.Bool // a connection has been open
+	created  time.Time
+	heardAt  atomic.Int64 // when the remote node has last sent something, as the time since created
 
-	mu    sync.Mutex // guards conns
-	conns []*conn    // nil where no connection was needed yet
+	mu       sync.Mutex // guards the fields below
+	gaveUpAt time.Time  // when a fetch has last lost its patience
+	conns    []*conn    // nil where no connection was needed yet
 }
 
 // NewClient returns a Client that opens connections with dial. The remote node must call Serve on each of them. dial
@@ -94,6 +99,21 @@ func (c *Client) resume(ctx context.Context, key Key, d *Download, patience time
 
 // heard returns when the remote node has last sent something.
 func (c *Client) heard() time.Time { return c.created.Add(time.Duration(c.heardAt.Load())) }
+
+// gaveUp records that a fetch has lost its patience.
+func (c *Client) gaveUp() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.gaveUpAt = time.Now()
+}
+
+// isUnreachable reports whether the remote node has never answered, and a fetch has recently given it up. A firewall
+// may drop the packets, so further fetches with other sources do not wait for it.
+func (c *Client) isUnreachable() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return !c.answered.Load() && time.Since(c.gaveUpAt) < unreachableFor
+}
 
 // start gives a call to the connection with the fewest calls, and returns its index. open has the number of calls that
 // the call's fetch has on each connection. If all that are worth using have enough, start returns -1.

@@ -200,6 +200,7 @@ func (c *conn) open(ctx context.Context) error {
 	if err != nil {
 		return &brokenError{cause: fmt.Errorf("open a connection: %w", err)}
 	}
+	c.client.answered.Store(true)
 	c.client.speed.opened(time.Since(began))
 	c.mu.Lock()
 	defer c.mu.Unlock()

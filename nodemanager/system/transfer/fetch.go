@@ -55,7 +55,10 @@ type failures struct {
 
 // run requests the wanted ranges, and waits for them.
 func (f *fetch) run(ctx context.Context) error {
-	c := f.client
+	c, began := f.client, time.Now() // The wait for a slot counts towards the patience.
+	if f.patience > 0 && c.isUnreachable() {
+		return ErrNotYet
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.root, func() { cancel(context.Cause(c.root)) })()
@@ -78,7 +81,7 @@ func (f *fetch) run(ctx context.Context) error {
 	}()
 	f.template.fetch = c.fetches.Add(1)
 	f.ended, f.failures = make(chan *call, rangesAhead*len(c.conns)), make([]failures, len(c.conns))
-	for began := time.Now(); len(f.wanted)+len(f.calls) > 0; {
+	for len(f.wanted)+len(f.calls) > 0 {
 		if err := f.request(); err != nil {
 			return err
 		}
@@ -123,6 +126,7 @@ func (f *fetch) next(ctx context.Context, began time.Time) (openCall, error) {
 		if f.patience > 0 {
 			silence := min(time.Since(began), time.Since(f.client.heard()))
 			if silence >= f.patience {
+				f.client.gaveUp()
 				return openCall{}, ErrNotYet
 			}
 			check = time.After(f.patience - silence)

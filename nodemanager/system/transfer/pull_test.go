@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -166,6 +167,44 @@ func TestAPullPreparesItsBufferWhileTheBytesArrive(t *testing.T) {
 		err := p.Run(t.Context(), unlocked, func(err error, _ bool) { t.Errorf("the source is blamed for %v", err) })
 		if !errors.Is(err, full) || d.Bytes() < rangeBytes || d.Bytes() > 7*rangeBytes {
 			t.Errorf("%d bytes have arrived, and the error is %v", d.Bytes(), err)
+		}
+	})
+}
+
+func TestAllFetchesLeaveASilentSourceTogether(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := pipe(func(nc net.Conn) { _, _ = io.Copy(io.Discard, nc) }, Config{})
+		defer c.Close() //nolint:errcheck // it returns none
+		began := time.Now()
+		var fetches sync.WaitGroup
+		for range 3 * fetchesMax {
+			fetches.Go(func() {
+				if err := c.resume(t.Context(), object(0), receiving([]byte{0}), optionalSilence); !errors.Is(err, ErrNotYet) {
+					t.Error(err)
+				}
+			})
+		}
+		if fetches.Wait(); time.Since(began) != optionalSilence {
+			t.Errorf("they have taken %v", time.Since(began))
+		}
+	})
+}
+
+func TestAnOptionalSourceBehindAFirewallIsAwaitedOnlyOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := NewClient(t.Context(), func(ctx context.Context) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}, Config{})
+		for _, want := range []time.Duration{optionalSilence, 0, optionalSilence} {
+			began := time.Now()
+			err := c.resume(t.Context(), object(0), receiving([]byte{0}), optionalSilence)
+			if !errors.Is(err, ErrNotYet) || time.Since(began) != want {
+				t.Errorf("%v after %v, want %v", err, time.Since(began), want)
+			}
+			time.Sleep(unreachableFor * 3 / 4)
 		}
 	})
 }

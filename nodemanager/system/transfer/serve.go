@@ -20,6 +20,9 @@ import (
 // a request that the client regards as over takes a moment to end.
 const answeringMax = 2 * fetchesMax * rangesAhead
 
+// findingMax is how long a request keeps its turn while it looks for its data.
+const findingMax = 5 * time.Millisecond
+
 // Serve answers a remote node's requests until the connection ends, and then closes it. It calls find from many
 // goroutines, at least once for each request. The context of find is cancelled when the client must get an answer, and
 // find then returns the context's cause. Serve returns an error for a fault of the remote node, and nil if the
@@ -192,23 +195,20 @@ func (s *server) answer(ctx context.Context, r request) error {
 	}
 	t := s.turns.of(&r)
 	defer t.release()
-	for left := r.byteRange; left.length > 0; {
+	for left, first := r.byteRange, true; left.length > 0; first = false {
 		n, err := s.awaitBytes(ctx, source, left, t)
 		switch {
 		case err != nil:
 			return err
-		case left != r.byteRange:
-			err = t.await(ctx)
-		case !t.try():
+		case first && !t.try():
 			// The first turn may be far off. The node can spill or free the value meanwhile.
 			source.release()
-			if err := t.await(ctx); err != nil {
-				return err
-			}
-			if source, err = s.source(ctx, r); err != nil {
+			if source, err = s.sourceInTurn(ctx, r, t); err != nil {
 				return err
 			}
 			continue
+		case left != r.byteRange || !t.try():
+			err = t.await(ctx)
 		}
 		n = min(n, pieceBytes)
 		if err == nil {
@@ -220,6 +220,24 @@ func (s *server) answer(ctx context.Context, r request) error {
 		left = byteRange{offset: left.offset + n, length: left.length - n}
 	}
 	return nil
+}
+
+// sourceInTurn waits for a request's turn, and then finds its data. It gives the turn up if that takes long, for example
+// because a spilled value must be verified.
+func (s *server) sourceInTurn(ctx context.Context, r request, t *turn) (Source, error) {
+	if err := t.await(ctx); err != nil {
+		return Source{}, err
+	}
+	released := make(chan struct{})
+	slow := time.AfterFunc(findingMax, func() {
+		t.release()
+		close(released)
+	})
+	source, err := s.source(ctx, r)
+	if !slow.Stop() {
+		<-released
+	}
+	return source, err
 }
 
 // awaitBytes returns how many bytes at the start of a part can be read. If it must wait for them, it releases the turn.

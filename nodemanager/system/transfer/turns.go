@@ -24,7 +24,7 @@ var orders = [...]func(a, b *request) int{
 	func(a, b *request) int { return cmp.Compare(b.fetch, a.fetch) },
 }
 
-// turn is one request's claim on the connection. Only the goroutine of that request calls its methods.
+// turn is one request's claim on the connection. Its methods are called one at a time.
 type turn struct {
 	turns   *turns
 	request *request

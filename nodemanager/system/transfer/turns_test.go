@@ -109,3 +109,26 @@ func TestOnlyAFastNetworkGetsSeveralConnections(t *testing.T) {
 		})
 	}
 }
+
+func TestAValueThatIsSlowToFindAgainDelaysNoOther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		values, finds := map[byte][]byte{0: noise(1, 8*pieceBytes), 1: noise(2, 1000)}, new(atomic.Int32)
+		c, _ := behindLink(t, 10e6, func(ctx context.Context, k Key) (Source, error) {
+			if k.ID[0] == 1 && finds.Add(1) == 2 { // It was spilled while it waited for its turn.
+				time.Sleep(3 * time.Second)
+			}
+			return has(values)(ctx, k)
+		})
+		began, got := time.Now(), make([]byte, 1000)
+		other := inBackground(func() error { return c.Fetch(t.Context(), object(0), make([]byte, 8*pieceBytes)) })
+		synctest.Wait()
+		spilled := inBackground(func() error { return c.Fetch(t.Context(), object(1), got) })
+		if err := <-other; err != nil || time.Since(began) > time.Second {
+			t.Errorf("the other value has taken %v, error %v", time.Since(began), err)
+		}
+		if err := <-spilled; err != nil || !bytes.Equal(got, values[1]) || finds.Load() != 2 {
+			t.Errorf("the value was looked for %d times, error %v", finds.Load(), err)
+		}
+	})
+}
