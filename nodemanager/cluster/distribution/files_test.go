@@ -29,7 +29,11 @@ func openFiles(t *testing.T, members int) *files {
 	t.Helper()
 	c := &files{ValueCluster: nodetest.OpenValueCluster(t, members, 1<<20), t: t}
 	dir, err := c.Head.N.All.Kernel.Artifacts.SnapshotPath("00000000000000000000000000000000")
-	if err := errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, "a"), c.Data, 0o600)); err != nil {
+	if err := errors.Join(
+		err,
+		os.MkdirAll(dir, 0o700),
+		os.WriteFile(filepath.Join(dir, "a"), c.Data, 0o600),
+	); err != nil {
 		t.Fatal(err)
 	}
 	source, err := c.Head.N.All.Kernel.Artifacts.OpenSnapshot(key)

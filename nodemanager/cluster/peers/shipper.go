@@ -138,7 +138,7 @@ func (sp *Shipper) fetchProgram(j *kernel.Job, path string) error {
 	own, ownErr := sp.artifacts.HashProgram(path)
 	hash, err := sp.hashOf(j, &mobulav1.OfferCode{Path: path})
 	if ownErr == nil && (err != nil || hash == hex.EncodeToString(own)) {
-		return nil //nolint:nilerr // this node's own file is used
+		return nil // This node's own file is used.
 	}
 	var f *os.File
 	if err == nil {

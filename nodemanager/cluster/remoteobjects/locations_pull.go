@@ -104,7 +104,13 @@ func (lc *Locations) pull(o *ownership.Object, then func()) {
 	}
 	ctx, cancel := context.WithCancelCause(lc.Ctx)
 	download := lc.traffic.NewDownload(t.value.Size)
-	p := &pull{download: download, cancel: cancel, sources: transfer.NewPull(download), value: t, waiting: []func(){then}}
+	p := &pull{
+		download: download,
+		cancel:   cancel,
+		sources:  transfer.NewPull(download),
+		value:    t,
+		waiting:  []func(){then},
+	}
 	if !lc.Loop.GoBackground(func() { lc.run(ctx, t, p) }) {
 		cancel(nil)
 		return

@@ -8,9 +8,9 @@ import (
 // The cost of a source is the time until the reader has the value. Its unit is the time that a node of the usual speed
 // needs for one byte.
 const (
-	// hopCost is the delay that each relay adds. A link of 10 Gbit/s carries that many bytes in 0.2 ms. The readers of a
-	// value that is much larger form a chain, in which each link carries the value once. Those of a smaller value form
-	// a tree, unless the nodes are busy with other values.
+	// hopCost is the delay that each relay adds. A link of 10 Gbit/s carries that many bytes in 0.2 ms. The readers of
+	// a value that is much larger form a chain, in which each link carries the value once. Those of a smaller value
+	// form a tree, unless the nodes are busy with other values.
 	hopCost = 256 << 10
 	// originFactor raises the cost of the origin. It alone can send the first copy of each value, and it may also serve
 	// readers that this node does not know.

@@ -20,7 +20,8 @@ const (
 	slowReportsMax = 3
 	// growth is the factor by which a rate must exceed the peak to show that a connection is still starting.
 	growth = 1.5
-	// slowReadersMax is how many readers of one node are demoted. If further ones are slow too, that node is the reason.
+	// slowReadersMax is how many readers of one node are demoted. If further ones are slow too, that node is the
+	// reason.
 	slowReadersMax = 2
 )
 
@@ -68,7 +69,8 @@ func (l *Load) isSlow(h *host, supply *replica, offered float64) bool {
 	case h.demoted: // It is only held up if it has been fast.
 		return h.peak >= slowShare*l.usual && h.rate < slowShareOfMany*offered
 	case !l.compared && !supply.relayed():
-		// The first node of a chain is the limit for all others, so only another node in its place can show that it is slow.
+		// The first node of a chain is the limit for all others, so only another node in its place can show that it is
+		// slow.
 		return true
 	default:
 		return h.peak < slowShare*offered
@@ -92,8 +94,8 @@ func (l *Load) bestSupply(h *host) (best *replica, offered float64) {
 	return best, offered
 }
 
-// blame demotes a node that receives a copy too slowly, or its source. A node's only source is demoted if another of its
-// readers was slow before, or if the node is already at the end of its chain.
+// blame demotes a node that receives a copy too slowly, or its source. A node's only source is demoted if another of
+// its readers was slow before, or if the node is already at the end of its chain.
 func (l *Load) blame(h *host, c *replica) []Move {
 	source, last := c.from, h.demoted || !slices.ContainsFunc(h.serves, (*replica).relayed)
 	switch {

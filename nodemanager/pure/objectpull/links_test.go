@@ -89,7 +89,7 @@ func newLinks(t *testing.T, origins, readers, values int, size, rate float64, ro
 func (h *linkHost) peer() Peer { return Peer{Node: h.id, Link: h} }
 
 func (l *links) after(d time.Duration, f func()) {
-	at := l.now + max((d+l.step-1)/l.step, 1)*l.step
+	at := l.now + max((d+l.step-1).Truncate(l.step), l.step)
 	l.events[at] = append(l.events[at], f)
 }
 
@@ -141,7 +141,8 @@ func (l *links) report(h *linkHost) {
 	l.after(l.roundTrip/2, func() {
 		for _, m := range l.load.Report(h.id, rate) {
 			l.moves++
-			reader, v := l.byID[m.Reader.Node], m.Value.(int)
+			reader := l.byID[m.Reader.Node]
+			v, _ := m.Value.(int)
 			l.after(l.roundTrip/2, func() { l.read(reader, reader.flows[v], l.byID[m.Source.Node]) })
 		}
 	})

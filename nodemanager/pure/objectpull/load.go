@@ -150,7 +150,8 @@ func (*Load) recharge(c *replica, charge float64) {
 // check verifies that a copy is in the records of the nodes that receive and send it.
 func (l *Load) check(c *replica) error {
 	switch {
-	case c.complete != (c.host == nil), c.host != nil && (l.hosts[c.Node] != c.host || !slices.Contains(c.host.reads, c)):
+	case c.complete != (c.host == nil),
+		c.host != nil && (l.hosts[c.Node] != c.host || !slices.Contains(c.host.reads, c)):
 		return errors.New("it contradicts the record of its node")
 	case c.from != nil && (c.complete || l.hosts[c.from.node] != c.from || !slices.Contains(c.from.serves, c)):
 		return errors.New("it contradicts the record of its source")

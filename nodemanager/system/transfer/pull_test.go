@@ -180,7 +180,15 @@ func TestAllFetchesLeaveASilentSourceTogether(t *testing.T) {
 		var fetches sync.WaitGroup
 		for range 3 * fetchesMax {
 			fetches.Go(func() {
-				if err := c.resume(t.Context(), object(0), receiving([]byte{0}), optionalSilence); !errors.Is(err, ErrNotYet) {
+				if err := c.resume(
+					t.Context(),
+					object(0),
+					receiving([]byte{0}),
+					optionalSilence,
+				); !errors.Is(
+					err,
+					ErrNotYet,
+				) {
 					t.Error(err)
 				}
 			})

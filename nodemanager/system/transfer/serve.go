@@ -222,8 +222,8 @@ func (s *server) answer(ctx context.Context, r request) error {
 	return nil
 }
 
-// sourceInTurn waits for a request's turn, and then finds its data. It gives the turn up if that takes long, for example
-// because a spilled value must be verified.
+// sourceInTurn waits for a request's turn, and then finds its data. It gives the turn up if that takes long, for
+// example because a spilled value must be verified.
 func (s *server) sourceInTurn(ctx context.Context, r request, t *turn) (Source, error) {
 	if err := t.await(ctx); err != nil {
 		return Source{}, err

@@ -60,7 +60,8 @@ const (
 	idleMax = 5 * time.Minute
 	// pieceBytes is the most that is read and encrypted at a time. It fits into a core's cache.
 	pieceBytes = 256 << 10
-	// relayBytes is the least that a node passes on while it is still receiving. Each relay delays a value by that much.
+	// relayBytes is the least that a node passes on while it is still receiving. Each relay delays a value by that
+	// much.
 	relayBytes = 32 << 10
 	// fetchesMax is how many fetches a Client runs at a time. Further callers wait.
 	fetchesMax = 1024

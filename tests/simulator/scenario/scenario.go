@@ -22,7 +22,8 @@ type Scenario struct {
 	JobBytes uint64
 	// CommitDelay is the longest time that the servers take to commit a command.
 	CommitDelay time.Duration
-	// LinkRates has the bytes of values that each node can send and receive in a second. If it is empty, there is no limit.
+	// LinkRates has the bytes of values that each node can send and receive in a second. If it is empty, there is no
+	// limit.
 	LinkRates []int
 }
 
