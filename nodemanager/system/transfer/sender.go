@@ -10,8 +10,12 @@ import (
 	"github.com/mobula-dev/mobula/internal/tlsbatch"
 )
 
+// pieceStart is where the bytes of a piece begin in their buffer. It is the start of a page, because some processors
+// copy much more slowly to a place that is just behind the source's place in its page.
+const pieceStart = 4096
+
 // piece is a buffer for an answer's header and the bytes that follow it, which are sent in one write.
-type piece [answerBytes + pieceBytes]byte
+type piece [pieceStart + pieceBytes]byte
 
 var pieces = sync.Pool{New: func() any { return new(piece) }}
 

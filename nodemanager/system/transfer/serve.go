@@ -281,8 +281,8 @@ func (s *server) awaitArrival(ctx context.Context, w *waiter) error {
 func (s *server) sendPiece(r request, source Source, part byteRange) error {
 	p, _ := pieces.Get().(*piece)
 	defer pieces.Put(p)
-	answer{status: statusOK, number: r.number, size: source.Size, length: int(part.length)}.appendTo(p[:0])
-	filled := p[:answerBytes+part.length]
+	filled := p[pieceStart-answerBytes : pieceStart+part.length]
+	answer{status: statusOK, number: r.number, size: source.Size, length: int(part.length)}.appendTo(filled[:0])
 	if got, err := source.File.ReadAt(filled[answerBytes:], source.Offset+part.offset); int64(got) < part.length {
 		return fmt.Errorf("read %v: %w", r.key, err)
 	}
