@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -41,7 +42,7 @@ type ValueCluster struct {
 	broken  map[[2]id.Node]struct{}   // the first node cannot read values from the second
 }
 
-// OpenValueCluster starts a head with a store of headStore bytes, and some members.
+// OpenValueCluster starts a head with a store of headStore bytes and a directory of its own, and some members.
 func OpenValueCluster(t *testing.T, members int, headStore uint64) *ValueCluster {
 	t.Helper()
 	c := &ValueCluster{
@@ -59,7 +60,7 @@ func OpenValueCluster(t *testing.T, members int, headStore uint64) *ValueCluster
 		w := Open(t, func(cfg *kernel.Config) {
 			cfg.NodeID, cfg.Network, cfg.NetworkAddress = node, faultyPort{Port{network, node}, c}, name
 			if cfg.Resources.Custom = map[string]int64{name: 4 * kernel.Unit}; i == 0 {
-				cfg.StoreBytes = headStore
+				cfg.StoreBytes, cfg.Address = headStore, "unix:"+filepath.Join(t.TempDir(), "node.sock")
 			} else if i <= 2 {
 				cfg.Resources.Custom["either"] = kernel.Unit
 			}
