@@ -10,7 +10,7 @@ import (
 // certificate. docs/adr/0075-collectives.md describes its use.
 func newCertificate() *cobra.Command {
 	return &cobra.Command{
-		Use:    "self-signed-certificate",
+		Use:    "certificate",
 		Short:  "Print a new self-signed certificate and its private key",
 		Hidden: true,
 		Args:   cobra.NoArgs,

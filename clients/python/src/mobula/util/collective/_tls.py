@@ -13,7 +13,7 @@ from mobula._library_api.local_node import StartError, find_binary
 def create_credentials(seconds: float) -> bytes:
     """Returns a new certificate and its key as PEM, or raises OSError. Python itself cannot create them."""
     try:
-        command = [find_binary(), "self-signed-certificate"]
+        command = [find_binary(), "certificate"]
         return subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, timeout=seconds, check=True
         ).stdout
