@@ -5,8 +5,6 @@ from __future__ import annotations
 import secrets
 from typing import Any, NamedTuple
 
-import numpy as np
-
 
 class WrongBytesError(Exception):
     """A receiver has other bytes than those that were sent."""
@@ -20,10 +18,14 @@ class Payload(NamedTuple):
 
     def array(self) -> Any:
         """Returns the bytes as a new array."""
+        import numpy as np
+
         return np.random.PCG64(self.seed).random_raw(-(-self.size // 8)).view(np.uint8)[: self.size]
 
     def summand(self, rank: int) -> Any:
         """Returns a rank's input of an allreduce. Its elements are small whole numbers, so every sum is exact."""
+        import numpy as np
+
         return Payload(self.seed, max(self.size // 4, 1)).array().astype(np.float32) + rank
 
     def total(self, ranks: int) -> Any:
@@ -38,6 +40,8 @@ def payloads(count: int, size: int) -> list[Payload]:
 
 def compare(got: Any, expected: Any) -> None:
     """Raises WrongBytesError unless two arrays have the same bytes."""
+    import numpy as np
+
     if got.nbytes != expected.nbytes:
         raise WrongBytesError(f"a value has {got.nbytes:,} bytes instead of {expected.nbytes:,}")
     differs = got.view(np.uint8) != expected.view(np.uint8)

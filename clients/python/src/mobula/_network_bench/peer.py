@@ -13,8 +13,6 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-import numpy as np
-
 from mobula._network_bench.payload import Payload, WrongBytesError, compare
 
 
@@ -64,6 +62,8 @@ class Peer:
 
     def verify_files(self, payloads: list[Payload]) -> None:
         """Compares the files of the working directory with the payloads."""
+        import numpy as np
+
         for payload in payloads:
             compare(np.fromfile(file_name(payload), np.uint8), payload.array())
 
@@ -101,6 +101,8 @@ class Peer:
 
     def prepare_broadcast(self, payload: Payload, rank: int) -> None:
         """Creates the array of `broadcast`. Only rank 0 has the payload."""
+        import numpy as np
+
         self._kept = [payload.array() if rank == 0 else np.ones(payload.size, np.uint8)]
 
     def broadcast(self) -> None:
