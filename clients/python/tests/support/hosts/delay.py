@@ -19,13 +19,18 @@ import time
 _TUNSETIFF = 0x400454CA
 _IFF_TAP = 0x0002
 _IFF_NO_PI = 0x1000
+_IFF_VNET_HDR = 0x4000
+_TUNSETOFFLOAD = 0x400454D0
+_CHECKSUMS_AND_SEGMENTATION = 0x03
+"""With these offloads, a frame can have up to 64 KiB of TCP. Frames of 1,500 bytes would keep the CPUs busy."""
 _FRAMES_MAX = 50_000
 """The queue drops its oldest frame beyond this length."""
 
 
 def _tap(name: str) -> int:
     descriptor = os.open("/dev/net/tun", os.O_RDWR)
-    fcntl.ioctl(descriptor, _TUNSETIFF, struct.pack("16sH22x", name.encode(), _IFF_TAP | _IFF_NO_PI))
+    fcntl.ioctl(descriptor, _TUNSETIFF, struct.pack("16sH22x", name.encode(), _IFF_TAP | _IFF_NO_PI | _IFF_VNET_HDR))
+    fcntl.ioctl(descriptor, _TUNSETOFFLOAD, _CHECKSUMS_AND_SEGMENTATION)
     return descriptor
 
 
@@ -41,7 +46,7 @@ def main() -> None:
         if 0 in ready:
             return
         now = time.monotonic()
-        queue.extend((now + seconds, opposite[source], os.read(source, 1 << 16)) for source in ready)
+        queue.extend((now + seconds, opposite[source], os.read(source, 1 << 17)) for source in ready)
         while queue and queue[0][0] <= now:
             _, destination, frame = queue.popleft()
             with contextlib.suppress(OSError):  # The device is not up yet.
