@@ -272,7 +272,9 @@ func (c *cluster) handle(nc *transport.Conn) {
 		c.answers.queue.Put(nc)
 	default:
 		if c.applyLease(nc, nc.Protocol); nc.Protocol == kernel.ProtocolBulk {
-			_ = transport.KeepQueueShort(nc) // Without it, the connection works too.
+			if err := transport.TuneForValues(nc); err != nil {
+				c.log.Debug("a connection for values keeps the system's settings", "node", nc.Node, "error", err)
+			}
 		}
 		if err := c.node.ServeNode(nc, nc.Node, nc.Protocol); err != nil {
 			c.log.Debug("a connection of another node ended", "node", nc.Node, "protocol", nc.Protocol, "error", err)

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -48,12 +49,17 @@ func Outlast(nc net.Conn, lease time.Duration) error {
 // unsentMax is enough to keep a link of 10 Gbit/s busy while the next piece of a value is encrypted.
 const unsentMax = 256 << 10
 
-// KeepQueueShort keeps the kernel from buffering megabytes of a connection's data. Such bytes delay a value that is
-// needed urgently, and they are sent in vain if their reader moves to another source.
-func KeepQueueShort(nc net.Conn) error {
+// localRoundTripMax is the longest round trip of a network that counts as local.
+const localRoundTripMax = 2 * time.Millisecond
+
+// TuneForValues prepares a connection on which this node sends values.
+//
+// The kernel no longer buffers megabytes of its data. Such bytes delay a value that is needed urgently, and they are
+// sent in vain if their reader moves to another source. On a local network, the connection also avoids BBR.
+func TuneForValues(nc net.Conn) error {
 	if queue := tlsbatch.Of(nc); queue != nil {
 		if tcp, ok := queue.Conn.(*net.TCPConn); ok {
-			return limitUnsent(tcp, unsentMax)
+			return errors.Join(limitUnsent(tcp, unsentMax), avoidBBR(tcp, localRoundTripMax))
 		}
 	}
 	return nil

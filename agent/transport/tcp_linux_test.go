@@ -45,7 +45,7 @@ func TestVanishedMachinesAreNoticed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := KeepQueueShort(end); err != nil {
+		if err := TuneForValues(end); err != nil {
 			t.Fatal(err)
 		}
 		var silent, idle, unsent int
@@ -60,5 +60,45 @@ func TestVanishedMachinesAreNoticed(t *testing.T) {
 		if err != nil || silent != 5000 || idle != 2 {
 			t.Errorf("%T waits %d ms for receipts and %d s before probes, %v", end, silent, idle, err)
 		}
+	}
+}
+
+func TestOnlyAConnectionWithAShortRoundTripAvoidsBBR(t *testing.T) {
+	t.Parallel()
+	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close() //nolint:errcheck // nothing was written
+	address, _ := l.Addr().(*net.TCPAddr)
+	tcp, err := net.DialTCP("tcp", nil, address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tcp.Close() //nolint:errcheck // nothing was written
+	algorithm := func() (name string) {
+		if err := control(tcp, func(fd int) (err error) {
+			name, err = unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION)
+			return err
+		}); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	// A system without BBR refuses it. The connection must then keep what it has.
+	_ = control(
+		tcp,
+		func(fd int) error { return unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr") },
+	)
+	before := algorithm()
+	if err := avoidBBR(tcp, 0); err != nil || algorithm() != before {
+		t.Errorf("a distant connection has %s instead of %s, error %v", algorithm(), before, err)
+	}
+	if err := avoidBBR(
+		tcp,
+		time.Minute,
+	); err != nil || algorithm() == "bbr" ||
+		before != "bbr" && algorithm() != before {
+		t.Errorf("a local connection has %s after %s, error %v", algorithm(), before, err)
 	}
 }
