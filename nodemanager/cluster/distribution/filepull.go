@@ -83,6 +83,7 @@ func (p *filePull) connect(ctx context.Context) {
 	nc, err := kernel.DialPeer(ctx, p.node, p.origin.node, p.origin.address, kernel.ProtocolFiles)
 	p.node.Loop.Locked(func() {
 		if err != nil {
+			p.node.Log.Debug("a file is read from its origin alone", "file", p.key, "error", err)
 			p.readFrom(p.upstream())
 			return
 		}
@@ -98,12 +99,16 @@ func (p *filePull) connect(ctx context.Context) {
 
 // listen handles the origin's frames. It runs without the lock.
 func (p *filePull) listen() {
-	// The error does not matter, because the pull continues without the origin's advice.
-	_ = p.conn.listen(p.node.Ctx, func(m *mobulav1.Location) (err error) {
+	err := p.conn.listen(p.node.Ctx, func(m *mobulav1.Location) (err error) {
 		p.node.Loop.Locked(func() { err = p.handle(m) })
 		return err
 	})
-	p.node.Loop.Locked(p.readAlone)
+	p.node.Loop.Locked(func() {
+		if _, active := p.Upstream(); active {
+			p.node.Log.Debug("a file is read from its origin alone", "file", p.key, "error", err)
+		}
+		p.readAlone()
+	})
 }
 
 func (p *filePull) handle(m *mobulav1.Location) error {
