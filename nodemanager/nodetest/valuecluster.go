@@ -37,9 +37,17 @@ type ValueCluster struct {
 	Data    []byte
 	Network *FakeNetwork
 
-	mu      sync.Mutex                // guards the fields below
-	delayed map[id.Node]chan struct{} // requests to these nodes for the second range wait until the channel is closed
-	broken  map[[2]id.Node]struct{}   // the first node cannot read values from the second
+	producer *Peer // the worker of Produce
+
+	mu      sync.Mutex              // guards the fields below
+	delayed map[id.Node]delay       // by the node that gets the requests
+	broken  map[[2]id.Node]struct{} // the first node cannot read values from the second
+}
+
+// delay holds back the requests for the bytes from an offset on, until a channel is closed.
+type delay struct {
+	from uint64
+	over chan struct{}
 }
 
 // OpenValueCluster starts a head with a store of headStore bytes and a directory of its own, and some members.
@@ -48,7 +56,7 @@ func OpenValueCluster(t *testing.T, members int, headStore uint64) *ValueCluster
 	c := &ValueCluster{
 		t:       t,
 		Data:    make([]byte, ValueBytes),
-		delayed: make(map[id.Node]chan struct{}),
+		delayed: make(map[id.Node]delay),
 		broken:  make(map[[2]id.Node]struct{}),
 	}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(c.Data)
@@ -107,11 +115,11 @@ func (f faultyConn) Write(requests []byte) (int, error) {
 
 func (f faultyConn) writeOne(request []byte) (int, error) {
 	f.c.mu.Lock()
-	delay := f.c.delayed[f.path[1]]
+	d, delayed := f.c.delayed[f.path[1]]
 	f.c.mu.Unlock()
-	if delay != nil && binary.LittleEndian.Uint64(request[24:]) >= FirstRange {
+	if delayed && binary.LittleEndian.Uint64(request[24:]) >= d.from {
 		select {
-		case <-delay:
+		case <-d.over:
 		case <-f.c.t.Context().Done():
 		}
 	}
@@ -125,12 +133,15 @@ func (f faultyConn) writeOne(request []byte) (int, error) {
 }
 
 // Delay holds back the requests to a node for the second range, until the returned function is called.
-func (c *ValueCluster) Delay(w *World) (resume func()) {
+func (c *ValueCluster) Delay(w *World) (resume func()) { return c.DelayFrom(w, FirstRange) }
+
+// DelayFrom is like Delay, for the ranges from an offset on.
+func (c *ValueCluster) DelayFrom(w *World, offset uint64) (resume func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delay := make(chan struct{})
-	c.delayed[w.N.ID] = delay
-	return func() { close(delay) }
+	d := delay{from: offset, over: make(chan struct{})}
+	c.delayed[w.N.ID] = d
+	return func() { close(d.over) }
 }
 
 // BreakPath makes the requests of one node for the bytes on another node fail.
@@ -149,7 +160,10 @@ func (c *ValueCluster) on(member int, change ...func(*mobulav1.Template)) uint32
 func (c *ValueCluster) Produce(change ...func(*mobulav1.Template)) Call {
 	c.t.Helper()
 	made := c.D.Submit(c.on(0, change...))
-	w := c.Members[0].Worker()
+	if c.producer == nil {
+		c.producer = c.Members[0].Worker()
+	}
+	w := c.producer
 	e := w.Executes(made)
 	w.Send(&mobulav1.Done{Handle: e.GetHandle(), RunNs: 1, Results: [][]byte{w.Write(c.Data)}})
 	c.D.Result(made, 0)
@@ -164,11 +178,16 @@ type Reading struct {
 	run    *mobulav1.Execute
 }
 
-// Read submits a task for a member, which starts to pull the value.
+// Need submits a task for a member, which starts to pull the value.
+func (c *ValueCluster) Need(member int, made Call) Call {
+	c.t.Helper()
+	return c.D.Submit(c.on(member), Refs(made.Object(0)))
+}
+
+// Read is like Need, and also waits until the member starts a worker.
 func (c *ValueCluster) Read(member int, made Call) *Reading {
 	c.t.Helper()
-	submitted := c.D.Submit(c.on(member), Refs(made.Object(0)))
-	return &Reading{Call: submitted, c: c, Worker: c.Members[member].Worker()}
+	return &Reading{Call: c.Need(member, made), c: c, Worker: c.Members[member].Worker()}
 }
 
 // Started waits until the task runs, and checks its argument.

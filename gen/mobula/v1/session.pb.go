@@ -3017,7 +3017,9 @@ type Location struct {
 	// With OP_ASK for a file: its kind in the protocol of transfers. `object_id` is then the id of its key.
 	FileKind uint32 `protobuf:"varint,11,opt,name=file_kind,json=fileKind,proto3" json:"file_kind,omitempty"`
 	// With OP_ASK for a file: its length in bytes.
-	FileSize      uint64 `protobuf:"varint,12,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
+	FileSize uint64 `protobuf:"varint,12,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
+	// With OP_FOUND and OP_MOVE: whether the source has only a copy, so that the reader can get another one if it falls silent.
+	Copy          bool `protobuf:"varint,13,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3134,6 +3136,13 @@ func (x *Location) GetFileSize() uint64 {
 		return x.FileSize
 	}
 	return 0
+}
+
+func (x *Location) GetCopy() bool {
+	if x != nil {
+		return x.Copy
+	}
+	return false
 }
 
 // Result reports an object's value or error to a client, or only that the object is ready.
@@ -7902,7 +7911,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"drainRound\x12\x1d\n" +
 	"\n" +
 	"any_bundle\x18\x10 \x01(\bR\tanyBundle\x12*\n" +
-	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\"\xe2\x03\n" +
+	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\"\xf6\x03\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +
@@ -7916,7 +7925,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x04rate\x18\n" +
 	" \x01(\x04R\x04rate\x12\x1b\n" +
 	"\tfile_kind\x18\v \x01(\rR\bfileKind\x12\x1b\n" +
-	"\tfile_size\x18\f \x01(\x04R\bfileSize\"\x97\x01\n" +
+	"\tfile_size\x18\f \x01(\x04R\bfileSize\x12\x12\n" +
+	"\x04copy\x18\r \x01(\bR\x04copy\"\x97\x01\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +

@@ -39,6 +39,7 @@ type Locations struct {
 	questions uint64                      // the number of the latest OP_ASK or OP_KEEP
 	puller    objects.StoreClient
 	downloads map[*pull]struct{} // the pulls whose buffers are in use, by the pull itself or by other nodes
+	starting  *batch             // the latest batch of pulls, or nil
 	filling   int                // the pulls that have room, and have not finished
 	progress  struct {
 		bytes uint64 // the bytes that had arrived when it was last compared

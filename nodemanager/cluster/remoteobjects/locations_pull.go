@@ -30,19 +30,22 @@ type pull struct {
 	value    *trackedValue
 
 	// The node's lock guards these fields.
-	source  id.Node   // the latest source; the zero value until the pull has one
-	since   int64     // when the pull got its first source, by the loop's clock
-	tried   []id.Node // the sources so far
-	waiting []func()  // called when the pull is over
-	readers int       // the requests of other nodes that are being served from the download
-	over    bool      // the goroutine has finished
-	pinned  bool      // the pull has succeeded, and the value stays pinned until those requests are answered
+	batch   *batch        // the pulls with which it asks for its first source
+	from    transfer.From // how it reads from the latest source
+	source  id.Node       // the latest source; the zero value until the pull has one
+	since   int64         // when the pull got its first source, by the loop's clock
+	tried   []id.Node     // the sources so far
+	waiting []func()      // called when the pull is over
+	readers int           // the requests of other nodes that are being served from the download
+	over    bool          // the goroutine has finished
+	pinned  bool          // the pull has succeeded, and the value stays pinned until those requests are answered
 }
 
-// Upstream implements distribution.Receiver.
+// Upstream implements distribution.Receiver. The rate within one machine is not reported. It only shows which process
+// has had the processors, so another source would be no faster.
 func (p *pull) Upstream() (distribution.Upstream, bool) {
 	t := p.value
-	if t.pull != p || !t.state.Registered() {
+	if t.pull != p || !t.state.Registered() || p.from.Client != nil && p.from.Client.OnThisMachine() {
 		return nil, t.pull == p
 	}
 	return linkUpstream{t.locations.Loop, t.upstream}, true
@@ -78,9 +81,14 @@ func (lc *Locations) pulling(o *ownership.Object) bool {
 	return t != nil && t.value == o.Value() && t.pull != nil
 }
 
-// IsArriving reports whether this node pulls an object, and has received some of its bytes.
+// IsArriving reports whether this node pulls an object, and has received some of its bytes, or waits only because its
+// source sends other values first. The upstream gets no such credit, because it may have to pull the value itself.
 func (lc *Locations) IsArriving(o *ownership.Object) bool {
-	return lc.pulling(o) && lc.byID[o.ID].pull.download.Bytes() > 0
+	if !lc.pulling(o) {
+		return false
+	}
+	p := lc.byID[o.ID].pull
+	return p.download.Bytes() > 0 || p.from.Client != nil && !p.from.Key.Relay && p.from.Client.Delivers()
 }
 
 // pullsStalledAfter is how long this node's pulls may receive nothing before they no longer count as work that can make
@@ -115,7 +123,11 @@ func (lc *Locations) pull(o *ownership.Object, then func()) {
 		cancel(nil)
 		return
 	}
-	t.pull, lc.downloads[p] = p, struct{}{}
+	if lc.starting == nil || lc.starting.closed {
+		lc.starting = &batch{locked: lc.Loop.Locked}
+	}
+	t.pull, lc.downloads[p], p.batch = p, struct{}{}, lc.starting
+	p.batch.join()
 	lc.Dir.Retain(o)
 }
 
@@ -127,7 +139,10 @@ func (lc *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
 	b, memory, back, err := writer.AcquireUnbacked(ctx, t.value.Size)
 	if err != nil {
 		p.download.Close(err)
-		lc.Loop.Locked(func() { lc.finish(t, p, b, err) })
+		lc.Loop.Locked(func() {
+			lc.finish(t, p, b, err)
+			p.batch.ready(func() {})
+		})
 		return
 	}
 	p.download.IntoUnbacked(memory, back)
@@ -136,10 +151,13 @@ func (lc *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
 		if j := kernel.JobOf(t.object); j != nil {
 			j.Budget.Progress.CountGrant()
 		}
-		if lc.filling++; t.pull == p {
-			lc.apply(t, t.state.Pull())
-			lc.traffic.Watch(p)
-		}
+		lc.filling++
+		p.batch.ready(func() {
+			if t.pull == p && !lc.Loop.Closing() {
+				lc.apply(t, t.state.Pull())
+				lc.traffic.Watch(p)
+			}
+		})
 	})
 	err = p.sources.Run(ctx, lc.Loop.Locked, func(err error, progress bool) {
 		if t.pull == p {
@@ -174,8 +192,9 @@ func (lc *Locations) fetchFrom(t *trackedValue, p objectpull.Peer) {
 		t.pull.since = lc.Loop.Now()
 	}
 	if !slices.Contains(t.pull.tried, p.Node) {
-		from.Optional, t.pull.tried = !from.Key.Relay, append(t.pull.tried, p.Node)
+		from.Optional, t.pull.tried = p.Copy && !from.Key.Relay, append(t.pull.tried, p.Node)
 	}
+	t.pull.from = from
 	t.pull.sources.ReadFrom(from)
 }
 

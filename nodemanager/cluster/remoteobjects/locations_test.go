@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
@@ -78,6 +79,33 @@ func TestAPullContinuesFromAnotherCopy(t *testing.T) {
 		}
 		first.Finish()
 		c.End()
+	})
+}
+
+// A value that does not count as arriving would be requested from its owner after two seconds, and its pull would end.
+func TestAValueThatWaitsBehindAnotherOneIsArrivingWhileItsSourceSends(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := nodetest.OpenValueCluster(t, 2, 1<<20)
+		first, second := c.Produce(), c.Produce()
+		defer c.Delay(c.Members[0])()
+		c.Read(1, first)
+		awaitReceived(c.Members[1], nodetest.FirstRange)
+		defer c.DelayFrom(c.Members[0], 0)()
+		c.Need(1, second)
+		arriving := func() (is bool) {
+			synctest.Wait()
+			c.Members[1].Locked(func(n *nodetest.Node) {
+				is = n.All.Remote.Locations.IsArriving(n.Dir.Lookup(second.Object(0)))
+			})
+			return is
+		}
+		if !arriving() || received(c.Members[1]) != nodetest.FirstRange {
+			t.Errorf("the second value is not arriving after %d bytes", received(c.Members[1]))
+		}
+		if time.Sleep(2 * time.Second); arriving() {
+			t.Error("it is still arriving, although its source sends nothing")
+		}
 	})
 }
 

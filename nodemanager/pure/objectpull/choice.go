@@ -13,11 +13,11 @@ const (
 	// form a tree, unless the nodes are busy with other values.
 	hopCost = 256 << 10
 	// originFactor raises the cost of the origin. It alone can send the first copy of each value, and it may also serve
-	// readers that this node does not know.
-	originFactor = 1.25
+	// readers that this node does not know, and values that nobody has asked for yet.
+	originFactor = 2
 	// newPairShare is the share of a reader's other values that is added to the cost of a source from which it reads
 	// nothing yet. Many connections on one link overflow its queue, and TCP then sends many bytes twice.
-	newPairShare = 0.25
+	newPairShare = 0.5
 	// avoidedMax is how many sources may fail for a reader before it is sent to the origin. A firewall may separate it
 	// from all other readers, and each attempt then takes a second.
 	avoidedMax = 3
@@ -28,11 +28,13 @@ type path struct {
 	choice uint64  // the choice for which the other fields were computed
 	relays int     // the number of incomplete copies on the path, including this one
 	speed  float64 // that of the slowest node on the path, as a share of the usual speed
-	loops  bool    // the path passes through the reader
+	// barred means that the path passes through the reader, or that it begins with a copy that waits for a source.
+	barred bool
 }
 
 // choose returns the best source for a request. A nil copy stands for the origin, which is a candidate only if
 // withOrigin is set. An incomplete copy serves only receivers, and none from which it reads itself, directly or not.
+// Nor does it serve before it has a source. So readers that wait for the origin keep the order of their requests.
 func (o *Object) choose(r Request, withOrigin bool) (best *replica, found bool) {
 	if withOrigin && len(r.Avoid) >= avoidedMax {
 		return nil, true
@@ -56,7 +58,7 @@ func (o *Object) choose(r Request, withOrigin bool) (best *replica, found bool) 
 			continue
 		}
 		p := o.pathTo(c, r.From)
-		if p.loops {
+		if p.barred {
 			continue
 		}
 		h := load.hostOf(c)
@@ -79,7 +81,8 @@ func (o *Object) pathTo(c *replica, reader Peer) path {
 	if !c.complete {
 		p.relays++
 	}
-	p.speed, p.loops = min(p.speed, o.cfg.Load.sendingSpeed(o.cfg.Load.hostOf(c))), p.loops || c.Node == reader.Node
+	p.speed = min(p.speed, o.cfg.Load.sendingSpeed(o.cfg.Load.hostOf(c)))
+	p.barred = p.barred || c.Node == reader.Node || !c.complete && c.from == nil
 	c.path = p
 	return p
 }
@@ -102,7 +105,7 @@ func (o *Object) originServes(r Request) bool {
 func (o *Object) assign(r Request, c *replica) Peer {
 	source := o.originPeer()
 	if c != nil {
-		source = c.Peer
+		source = c.asSource()
 	}
 	if reader := o.find(r.From.Node); reader != nil && r.Receiving && !reader.complete {
 		o.cfg.Load.connect(reader, source.Node, c)

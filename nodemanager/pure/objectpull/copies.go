@@ -24,6 +24,13 @@ type replica struct {
 	path path
 }
 
+// asSource returns the node of a copy, for the reader that is sent there.
+func (c *replica) asSource() Peer {
+	source := c.Peer
+	source.Copy = true
+	return source
+}
+
 // Copied records that a node has a complete copy.
 func (o *Object) Copied(p Peer) []Effect {
 	o.enter(p, true)

@@ -285,13 +285,30 @@ func (m *model) fault() {
 	}
 }
 
-// finish runs the cluster until nothing can happen, and checks that no pull is left waiting.
-func (m *model) finish() {
+// rest runs the cluster until nothing can happen.
+func (m *model) rest() {
 	for steps := 0; m.step(); steps++ {
 		if steps > 10_000 {
 			m.t.Fatal("the nodes never come to rest")
 		}
 	}
+}
+
+// timeOut answers "not yet" to all readers that wait for their sources, as package transfer does after five seconds. It
+// reports whether there were any.
+func (m *model) timeOut() (found bool) {
+	for i, n := range m.nodes {
+		if n.pulling && n.source >= 0 {
+			n.source, found = -1, true
+			m.apply(i, n.object.FetchFailed(Slow, n.progress))
+		}
+	}
+	return found
+}
+
+// finish runs the cluster until nothing can happen, and checks that no pull is left waiting.
+func (m *model) finish() {
+	m.rest()
 	for i, n := range m.nodes {
 		if n.pulling || n.object != nil && len(n.object.requests) > 0 {
 			m.t.Fatalf("node %d waits forever: %+v, %+v", i, n, n.object)
@@ -376,7 +393,9 @@ func TestTheUpstreamRelaysAroundABrokenPath(t *testing.T) {
 func TestNoPullWaitsForeverUnderFaults(t *testing.T) {
 	t.Parallel()
 	observed := make(map[edge]bool)
-	eachSeed(t, 3000, func(seed uint64) {
+	const seeds = 10_000
+	timeouts := 0
+	eachSeed(t, seeds, func(seed uint64) {
 		m := newModel(t, seed, 3+int(seed%6), true, observed)
 		for range 80 {
 			switch dice := m.rng.IntN(20); {
@@ -392,6 +411,10 @@ func TestNoPullWaitsForeverUnderFaults(t *testing.T) {
 				m.step()
 			}
 		}
+		// A move that crosses another message can make two readers wait for each other, until the first timeout.
+		if m.rest(); m.timeOut() {
+			timeouts++
+		}
 		m.finish()
 		if m.nodes[owner].lost && m.open(primary) && len(m.cut) == 0 {
 			t.Fatal("the owner has given up a value whose primary copy it can reach")
@@ -404,6 +427,9 @@ func TestNoPullWaitsForeverUnderFaults(t *testing.T) {
 			}
 		}
 	})
+	if timeouts > seeds/10_000 {
+		t.Errorf("readers have waited for each other in %d of %d runs", timeouts, seeds)
+	}
 	for e := range transitions {
 		if !observed[e] && !slices.Contains(afterCacheHits, e) {
 			t.Errorf("no run has used the transition from %v when %s", e.from, e.on)

@@ -35,3 +35,43 @@ func TestAReaderThatReachesNoOtherReaderIsSoonSentToTheOrigin(t *testing.T) {
 		}
 	}
 }
+
+func TestReadersThatWaitForTheOriginFormAChainInTheOrderOfTheirRequests(t *testing.T) {
+	t.Parallel()
+	origin := linked(0)
+	o := New(Config{Upstream: origin, Size: 1 << 30, Load: new(Load)})
+	var effects []Effect
+	for reader := 1; reader <= 3; reader++ {
+		effects = append(effects, o.Locate(Request{From: linked(reader), Receiving: true})...)
+	}
+	if effects = append(effects, o.Found(origin)...); len(effects) != 4 || effects[0].Kind != Ask {
+		t.Fatalf("the effects are %+v, want a question and three answers", effects)
+	}
+	for i, e := range effects[1:] {
+		source := linked(i)
+		if source.Copy = i > 0; e.Request.From != linked(i+1) || e.Peer != source {
+			t.Errorf("%+v is sent to %+v, want %+v", e.Request.From, e.Peer, source)
+		}
+	}
+}
+
+func TestAFailedSourceCountsAsSlowUntilItReportsARate(t *testing.T) {
+	t.Parallel()
+	var load Load
+	o := New(Config{Size: 1 << 30, Load: &load})
+	relay, reader := linked(1), linked(2)
+	o.Locate(Request{From: relay, Receiving: true})
+	o.Locate(Request{From: reader, Receiving: true})
+	load.Report(relay.Node, 1e6)
+	o.Locate(Request{From: reader, Receiving: true, Avoid: []id.Node{relay.Node}})
+	h := load.hosts[relay.Node]
+	if speed := load.sendingSpeed(h); speed != leastSpeed {
+		t.Errorf("the failed relay has the speed %v", speed)
+	}
+	if load.Report(relay.Node, 1e6); load.sendingSpeed(h) != 1 {
+		t.Errorf("after its report, it has the speed %v", load.sendingSpeed(h))
+	}
+	if load.failed(h); load.sendingSpeed(h) != leastSpeed {
+		t.Errorf("after another failure, it has the speed %v", load.sendingSpeed(h))
+	}
+}

@@ -105,7 +105,7 @@ func (o *Object) servePull(confirmed bool) {
 	case o.state == Located && !slices.Contains(p.avoid, o.origin.Node) && (o.registered || !o.wasRegistered):
 		p.source = o.origin
 	case c != nil:
-		p.source = c.Peer
+		p.source = c.asSource()
 	case confirmed:
 		p.source = o.origin
 	default:

@@ -36,8 +36,10 @@ type Client struct {
 	fetches  atomic.Uint32 // the number of the latest fetch
 	speed    speed
 	answered atomic.Bool // a connection has been open
+	near     atomic.Bool // the latest connection is a Unix socket
 	created  time.Time
 	heardAt  atomic.Int64 // when the remote node has last sent something, as the time since created
+	pieceAt  atomic.Int64 // like heardAt, for the bytes of values
 
 	mu       sync.Mutex // guards the fields below
 	gaveUpAt time.Time  // when a fetch has last lost its patience
@@ -52,6 +54,7 @@ func NewClient(ctx context.Context, dial func(context.Context) (net.Conn, error)
 		dial: dial, cfg: cfg, slots: make(chan struct{}, fetchesMax), created: time.Now(),
 		conns: make([]*conn, cfg.Connections),
 	}
+	c.pieceAt.Store(-int64(optionalSilence))
 	c.root, c.close = context.WithCancelCause(ctx)
 	return c
 }
@@ -95,6 +98,14 @@ func (c *Client) resume(ctx context.Context, key Key, d *Download, patience time
 		return fmt.Errorf("fetch %v: %w", key, err)
 	}
 	return nil
+}
+
+// OnThisMachine reports whether the remote node is known to run on the same machine.
+func (c *Client) OnThisMachine() bool { return c.near.Load() }
+
+// Delivers reports whether the remote node has recently sent bytes of any value.
+func (c *Client) Delivers() bool {
+	return time.Since(c.created)-time.Duration(c.pieceAt.Load()) < optionalSilence
 }
 
 // heard returns when the remote node has last sent something.

@@ -200,6 +200,8 @@ func (c *conn) open(ctx context.Context) error {
 	if err != nil {
 		return &brokenError{cause: fmt.Errorf("open a connection: %w", err)}
 	}
+	_, near := nc.RemoteAddr().(*net.UnixAddr)
+	c.client.near.Store(near)
 	c.client.answered.Store(true)
 	c.client.speed.opened(time.Since(began))
 	c.mu.Lock()
@@ -282,6 +284,8 @@ func (c *conn) receivePiece(x *call, n int) (complete bool, err error) {
 		x.left, n = byteRange{offset: x.left.offset + int64(got), length: x.left.length - int64(got)}, n-got
 		if got == 0 {
 			wanted = c.setFilling(x, filled)
+		} else {
+			c.client.pieceAt.Store(c.client.heardAt.Load())
 		}
 	}
 	c.setFilling(x, nil)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -215,4 +216,37 @@ func TestAnOptionalSourceBehindAFirewallIsAwaitedOnlyOnce(t *testing.T) {
 			time.Sleep(unreachableFor * 3 / 4)
 		}
 	})
+}
+
+func TestAUnixSocketIsOnThisMachine(t *testing.T) {
+	t.Parallel()
+	for network, address := range map[string]string{"tcp": "127.0.0.1:0", "unix": filepath.Join(t.TempDir(), "s")} {
+		l, err := new(net.ListenConfig).Listen(t.Context(), network, address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var serving sync.WaitGroup
+		serving.Go(func() {
+			if nc, err := l.Accept(); err == nil {
+				_ = Serve(
+					nc,
+					func(context.Context, Key) (Source, error) { return Source{}, nil },
+				) // Size reports a failure.
+			}
+		})
+		c := NewClient(t.Context(), func(ctx context.Context) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, l.Addr().String())
+		}, Config{})
+		if _, err := c.Size(
+			t.Context(),
+			Key{Kind: KindObject},
+		); err != nil ||
+			c.OnThisMachine() != (network == "unix") {
+			t.Errorf("over %s, the node is on this machine: %v, error %v", network, c.OnThisMachine(), err)
+		}
+		if err := errors.Join(c.Close(), l.Close()); err != nil {
+			t.Error(err)
+		}
+		serving.Wait()
+	}
 }

@@ -189,7 +189,7 @@ func (c *Conn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 func (*Conn) SetWriteDeadline(time.Time) error { return nil }
 
 // LocalAddr implements net.Conn.
-func (*Conn) LocalAddr() net.Addr { return &net.UnixAddr{Name: "simulated"} }
+func (*Conn) LocalAddr() net.Addr { return new(net.TCPAddr) }
 
 // RemoteAddr implements net.Conn.
 func (c *Conn) RemoteAddr() net.Addr { return c.LocalAddr() }
