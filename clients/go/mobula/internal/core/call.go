@@ -77,9 +77,7 @@ func (c *Call) begin(ctx context.Context, f *Func, args int, options []Option) *
 		return c
 	}
 	c.rt = c.rt.beginSubmit()
-	c.enc, _ = encoders.Get().(*codec.Encoder)
-	c.enc.Reset()
-	c.enc.SentBy(c.rt.Session)
+	c.enc = c.rt.takeEncoder()
 	c.enc.BeginArray(args)
 	return c
 }

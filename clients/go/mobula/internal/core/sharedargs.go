@@ -2,7 +2,6 @@ package core
 
 import (
 	"context"
-	"errors"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
@@ -13,10 +12,8 @@ import (
 // putArgument is put for an argument above the inline limit. If a pending call has an equal argument, it returns that
 // argument instead of storing another. The caller must drop the result.
 func (rt *Runtime) putArgument(ctx context.Context, write func(*codec.Encoder) error) (*session.Argument, error) {
-	e, _ := encoders.Get().(*codec.Encoder)
+	e := rt.takeEncoder()
 	defer giveBack(e)
-	e.Reset()
-	e.SentBy(rt.Session)
 	if err := write(e); err != nil {
 		return nil, err
 	}
@@ -29,7 +26,7 @@ func (rt *Runtime) putArgument(ctx context.Context, write func(*codec.Encoder) e
 	if err != nil || a.Object != nil {
 		return a, err
 	}
-	encoded, err := sealWith(value, inlineMax, func() (*mobulav1.Block, error) {
+	a.Object, err = rt.putWith(ctx, value, func() (*mobulav1.Block, error) {
 		if rt.Session.Remote() != nil {
 			return a.Upload(ctx, parts)
 		}
@@ -39,9 +36,6 @@ func (rt *Runtime) putArgument(ctx context.Context, write func(*codec.Encoder) e
 	})
 	if err != nil {
 		return nil, err
-	}
-	if a.Object, err = rt.Session.Put(ctx, rt.Session.NextID(), encoded, Blocker(ctx, rt)); err != nil {
-		return nil, errors.Join(err, rt.discard(encoded))
 	}
 	return a, nil
 }

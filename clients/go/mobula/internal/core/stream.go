@@ -69,10 +69,8 @@ func yieldItem[T any](out *Results, index int, v T) error {
 	var encoded []byte
 	var holds []any // keeps the refs inside the item held until the item is sent
 	err := out.Items.Yield(func() ([]byte, error) {
-		e, _ := encoders.Get().(*codec.Encoder)
+		e := out.rt.takeEncoder()
 		defer giveBack(e)
-		e.Reset()
-		e.SentBy(out.rt.Session)
 		err := encode(e, v)
 		if err != nil {
 			return nil, badValue(fmt.Errorf("item %d: %w", index, err))

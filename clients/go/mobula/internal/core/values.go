@@ -25,14 +25,28 @@ func Put[T any](ctx context.Context, rt *Runtime, v T) (*session.Object, error) 
 }
 
 func (rt *Runtime) put(ctx context.Context, write func(*codec.Encoder) error) (*session.Object, error) {
-	e, _ := encoders.Get().(*codec.Encoder)
+	e := rt.takeEncoder()
 	defer giveBack(e)
-	e.Reset()
-	e.SentBy(rt.Session)
 	if err := write(e); err != nil {
 		return nil, err
 	}
-	encoded, err := rt.seal(ctx, e.Finish(), inlineMax)
+	value := e.Finish()
+	return rt.putWith(ctx, value, func() (*mobulav1.Block, error) { return rt.store(ctx, value) })
+}
+
+// takeEncoder returns an empty encoder for a value of this session. The caller must give it back.
+func (rt *Runtime) takeEncoder() *codec.Encoder {
+	e, _ := encoders.Get().(*codec.Encoder)
+	e.Reset()
+	e.SentBy(rt.Session)
+	return e
+}
+
+// putWith creates the object of a value, with the caller's way to write to the object store.
+func (rt *Runtime) putWith(
+	ctx context.Context, value codec.Encoded, store func() (*mobulav1.Block, error),
+) (*session.Object, error) {
+	encoded, err := sealWith(value, inlineMax, store)
 	if err != nil {
 		return nil, err
 	}
@@ -290,10 +304,8 @@ func Set[T any](out *Results, v T) {
 	if out.err != nil {
 		return
 	}
-	e, _ := encoders.Get().(*codec.Encoder)
+	e := out.rt.takeEncoder()
 	defer giveBack(e)
-	e.Reset()
-	e.SentBy(out.rt.Session)
 	if err := encode(e, v); err != nil {
 		out.err = badValue(fmt.Errorf("result %d: %w", len(out.Values), err))
 		return
