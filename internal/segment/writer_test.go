@@ -371,6 +371,39 @@ func TestWriterStaysUsableAfterRunningOutOfMemory(t *testing.T) {
 	}
 }
 
+func TestAnUnbackedBufferGetsItsMemoryStepByStep(t *testing.T) {
+	t.Parallel()
+	const size, available = 4 * stepBytes, 2 * stepBytes
+	w := newTestWriter(t, WriterConfig{KeepWarmBytes: -1, PrefaultFrom: -1}, newNode(2*size, 1<<40))
+	var segment *Segment
+	w.create = func(name string, length uint64) (s *Segment, err error) {
+		if s, err = Create(name, length); err == nil {
+			back := s.back
+			segment, s.back = s, func(offset, n uint64) error {
+				if offset+n > available {
+					return fmt.Errorf("%w: injected", ErrNoMemory)
+				}
+				return back(offset, n)
+			}
+		}
+		return s, err
+	}
+	b, buf, back, err := w.AcquireUnbacked(t.Context(), size)
+	must(t, err)
+	if len(buf) != size || segment.backed.Load() != 0 {
+		t.Errorf("a buffer of %d bytes has %d bytes of memory", len(buf), segment.backed.Load())
+	}
+	must(t, back(available))
+	pattern(buf[:available], 1)
+	if err := back(size); !errors.Is(err, ErrNoMemory) {
+		t.Errorf("got %v", err)
+	}
+	must(t, w.Free(b))
+	if count, _, _ := w.Segments(); count != 0 {
+		t.Errorf("%d segments are left", count)
+	}
+}
+
 func TestGrantIsGivenBackWhenTheSegmentCannotBeMade(t *testing.T) {
 	t.Parallel()
 	n := newNode(1<<20, 1<<20)

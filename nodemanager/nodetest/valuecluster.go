@@ -36,6 +36,8 @@ type ValueCluster struct {
 	D       *Peer
 	Data    []byte
 	Network *FakeNetwork
+	// Unanswered is a protocol for which no connection is ever opened. It must be set before the first attempt.
+	Unanswered string
 
 	producer *Peer // the worker of Produce
 
@@ -96,6 +98,10 @@ type faultyConn struct {
 
 // Dial implements kernel.Network.
 func (p faultyPort) Dial(ctx context.Context, node id.Node, address, protocol string) (net.Conn, error) {
+	if protocol == p.c.Unanswered {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
 	nc, err := p.Port.Dial(ctx, node, address, protocol)
 	if err != nil || protocol != kernel.ProtocolBulk {
 		return nc, err

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/nodetest"
 	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
@@ -128,6 +129,19 @@ func TestTwoFetchesOnOneNodeReadAFileOnce(t *testing.T) {
 		resume()
 		if readers.Wait(); c.Network.Fetches.Load() != 1 {
 			t.Errorf("the node has opened %d connections for bytes", c.Network.Fetches.Load())
+		}
+		c.End()
+	})
+}
+
+func TestAFileIsReadFromAnOriginThatNamesNoSource(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openFiles(t, 1)
+		c.Unanswered = kernel.ProtocolFiles
+		began := time.Now()
+		if c.mustFetch(0); time.Since(began) != 5*time.Second {
+			t.Errorf("the reader has taken %v", time.Since(began))
 		}
 		c.End()
 	})
