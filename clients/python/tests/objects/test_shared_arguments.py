@@ -30,7 +30,9 @@ UNSAMPLED = 1001
 
 @mobula.remote(num_cpus=0)
 def await_file(path: str) -> None:
+    deadline = time.monotonic() + SECONDS
     while not os.path.exists(path):
+        assert time.monotonic() < deadline, "the test has not created the file"
         time.sleep(0.01)
 
 

@@ -173,6 +173,23 @@ def test_ranks_that_cannot_connect_use_the_store(members: list[Any], obstacle: s
     assert everywhere(members, sum_despite, obstacle) == [(0, 1)] * 3
 
 
+def sum_behind_a_silent_firewall(rank: int) -> int:
+    def drop(_address: Any, seconds: float) -> None:
+        time.sleep(seconds)
+        raise TimeoutError("timed out")
+
+    with (
+        mock.patch("socket.create_connection", side_effect=drop) if rank == 1 else contextlib.nullcontext(),
+        joined(rank, "silent", gloo_timeout=1000 * (_connect._DIAL_SECONDS - 1)) as name,
+    ):
+        check_sums(rank, name, (5,))
+        return len(connections(name))
+
+
+def test_the_wait_for_a_connection_fits_into_a_short_timeout(members: list[Any]) -> None:
+    assert everywhere(members, sum_behind_a_silent_firewall) == [0] * 3
+
+
 def sum_special_arrays(rank: int) -> None:
     collective.allreduce(objects := np.array([10**30 * rank], object))
     assert objects.tolist() == [3 * 10**30]
