@@ -11,7 +11,7 @@ import pytest
 
 from mobula import bench
 from mobula._network_bench import command
-from mobula._network_bench.patterns import PATTERNS
+from mobula._network_bench.patterns import PATTERNS, Pattern, Sample
 from mobula._network_bench.payload import WrongBytesError, payloads
 from mobula._network_bench.peer import Peer, remove_snapshot
 from mobula.cluster_utils import Cluster
@@ -61,14 +61,23 @@ def test_one_value_is_the_yardstick_if_plain_tcp_cannot_connect(
     assert output.splitlines()[-1].startswith("one_copy")
 
 
+def test_a_time_that_is_lost_in_the_noise_is_not_printed_as_zero(
+    four_nodes: Cluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setitem(PATTERNS, "working_dir", Pattern(lambda team, load: Sample(0.0, load.size), 1))
+    bench.main(["network", "--address", four_nodes.address, "--nodes", "1", "working_dir", *SMALL])
+    assert "too short to measure" in capsys.readouterr().out.splitlines()[-1]
+
+
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
         (["--nodes", "8"], "needs 9 nodes, but the cluster has 4"),
         (["--nodes", "2", "shards"], "need --nodes 3 or more"),
+        (["--timeout", "0.001"], "have not finished within 0.001 s: .* raise --timeout"),
     ],
 )
-def test_too_few_nodes_are_an_error(four_nodes: Cluster, arguments: list[str], message: str) -> None:
+def test_too_few_nodes_or_too_little_time_are_an_error(four_nodes: Cluster, arguments: list[str], message: str) -> None:
     with pytest.raises(SystemExit, match=message):
         bench.main(["network", "--address", four_nodes.address, *arguments])
 

@@ -15,7 +15,7 @@ import mobula
 import mobula.util.scheduling_strategies
 from mobula._network_bench.link import tcp_rate
 from mobula._network_bench.patterns import PATTERNS, Load, one_value
-from mobula._network_bench.team import Team
+from mobula._network_bench.team import StepTimeoutError, Team
 from mobula.exceptions import RayError
 
 PROGRAM = "python -m mobula.bench network"
@@ -56,7 +56,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
         type=_at_least(0.001, float),
         default=0.5,
         metavar="N",
-        help="the size of each value of many_values (default: 0.5)",
+        help="the size of each value of many_values, up to --megabytes (default: 0.5)",
     )
     add("--rounds", type=_at_least(1, int), default=3, metavar="N", help="print the median of N runs (default: 3)")
     add(
@@ -111,7 +111,7 @@ def _measure(team: Team, options: argparse.Namespace, report: dict[str, Any]) ->
     team.warm_up()
     size = round(options.megabytes * _MB)
     rate, method = _link_rate(team, size, options.rounds)
-    load = Load(size, round(options.part_megabytes * _MB), rate)
+    load = Load(size, min(round(options.part_megabytes * _MB), size), rate)
     report |= {"nodes": len(nodes), "bytes": size, "bytes_per_second": rate, "rate_of": method, "patterns": []}
     print(f"Nodes: this one and {len(nodes)} more. Size: {options.megabytes:g} MB.")
     print(f"Rate from this node to {nodes[0]['NodeManagerHostname']}: {rate / _MB:,.1f} MB/s ({method}).")
@@ -127,6 +127,10 @@ def _measure(team: Team, options: argparse.Namespace, report: dict[str, Any]) ->
             continue
         samples = [pattern.measure(team, load) for _ in range(options.rounds)]
         seconds = statistics.median(sample.seconds for sample in samples)
+        if not seconds:
+            print(f"{name:<22}  too short to measure: raise --megabytes", flush=True)
+            report["patterns"].append({"name": name, "seconds": None, "link_seconds": None, "ratio": None})
+            continue
         needs = samples[0].busiest_bytes / rate
         ratio = seconds / needs if needs else None
         report["patterns"].append({"name": name, "seconds": seconds, "link_seconds": needs or None, "ratio": ratio})
@@ -146,6 +150,8 @@ def main(arguments: Sequence[str]) -> None:
                 _measure(team, options, report)
             finally:
                 file.write(json.dumps(report, indent=1) + "\n")
+    except StepTimeoutError as e:
+        sys.exit(f"{PROGRAM}: {e}: check the nodes with `mobula status`, or raise --timeout")
     except (OSError, RayError, UnfitClusterError) as e:
         sys.exit(f"{PROGRAM}: {getattr(e, 'cause', None) or e}")
     except KeyboardInterrupt:

@@ -13,6 +13,10 @@ _WARM_UP_BYTES = 110_000
 """This is just above the inline limit, so the nodes open their connections for transfers."""
 
 
+class StepTimeoutError(TimeoutError):
+    """Some calls have not finished within the team's timeout."""
+
+
 class Team:
     """Owns this process's connection to a cluster, and the actors of its job.
 
@@ -78,7 +82,9 @@ class Team:
         while pending:
             ready, pending = self.ray.wait(pending, timeout=max(0.0, deadline - time.monotonic()))
             if not ready:
-                raise TimeoutError(f"{len(pending)} of {len(refs)} calls have not finished within {self.timeout:g} s")
+                raise StepTimeoutError(
+                    f"{len(pending)} of {len(refs)} calls have not finished within {self.timeout:g} s"
+                )
             self.ray.get(ready)
         return list(self.ray.get(list(refs)))
 
