@@ -3018,10 +3018,10 @@ type Location struct {
 	FileKind uint32 `protobuf:"varint,11,opt,name=file_kind,json=fileKind,proto3" json:"file_kind,omitempty"`
 	// With OP_ASK for a file: its length in bytes.
 	FileSize uint64 `protobuf:"varint,12,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
-	// With OP_FOUND and OP_MOVE: whether the source has only a copy, so that the reader can get another one if it falls silent.
-	Copy          bool `protobuf:"varint,13,opt,name=copy,proto3" json:"copy,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// With OP_FOUND and OP_MOVE: whether another node has the bytes too, so that the reader need not wait for a silent source.
+	OptionalSource bool `protobuf:"varint,13,opt,name=optional_source,json=optionalSource,proto3" json:"optional_source,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Location) Reset() {
@@ -3138,9 +3138,9 @@ func (x *Location) GetFileSize() uint64 {
 	return 0
 }
 
-func (x *Location) GetCopy() bool {
+func (x *Location) GetOptionalSource() bool {
 	if x != nil {
-		return x.Copy
+		return x.OptionalSource
 	}
 	return false
 }
@@ -7911,7 +7911,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"drainRound\x12\x1d\n" +
 	"\n" +
 	"any_bundle\x18\x10 \x01(\bR\tanyBundle\x12*\n" +
-	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\"\xf6\x03\n" +
+	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\"\x8b\x04\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +
@@ -7925,8 +7925,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x04rate\x18\n" +
 	" \x01(\x04R\x04rate\x12\x1b\n" +
 	"\tfile_kind\x18\v \x01(\rR\bfileKind\x12\x1b\n" +
-	"\tfile_size\x18\f \x01(\x04R\bfileSize\x12\x12\n" +
-	"\x04copy\x18\r \x01(\bR\x04copy\"\x97\x01\n" +
+	"\tfile_size\x18\f \x01(\x04R\bfileSize\x12'\n" +
+	"\x0foptional_source\x18\r \x01(\bR\x0eoptionalSource\"\x97\x01\n" +
 	"\x02Op\x12\x12\n" +
 	"\x0eOP_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +

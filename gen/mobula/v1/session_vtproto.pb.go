@@ -1884,9 +1884,9 @@ func (m *Location) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.Copy {
+	if m.OptionalSource {
 		i--
-		if m.Copy {
+		if m.OptionalSource {
 			dAtA[i] = 1
 		} else {
 			dAtA[i] = 0
@@ -6963,7 +6963,7 @@ func (m *Location) SizeVT() (n int) {
 	if m.FileSize != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.FileSize))
 	}
-	if m.Copy {
+	if m.OptionalSource {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -13857,7 +13857,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 			}
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Copy", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field OptionalSource", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -13874,7 +13874,7 @@ func (m *Location) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
-			m.Copy = bool(v != 0)
+			m.OptionalSource = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -29679,7 +29679,7 @@ func (m *Location) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 13:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Copy", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field OptionalSource", wireType)
 			}
 			var v int
 			for shift := uint(0); ; shift += 7 {
@@ -29696,7 +29696,7 @@ func (m *Location) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
-			m.Copy = bool(v != 0)
+			m.OptionalSource = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -37,7 +37,7 @@ func EncodeSource(op mobulav1.Location_Op, self id.Node, source objectpull.Peer)
 	if source == (objectpull.Peer{}) {
 		source.Node = self
 	}
-	return &mobulav1.Location{Op: op, NodeId: source.Node[:], Address: source.Address, Copy: source.Copy}
+	return &mobulav1.Location{Op: op, NodeId: source.Node[:], Address: source.Address, OptionalSource: source.Optional}
 }
 
 // DecodeSource returns the source that an upstream has named to the node self.
@@ -47,5 +47,5 @@ func DecodeSource(upstream objectpull.Peer, self id.Node, m *mobulav1.Location) 
 		// If the upstream names this node, its information is out of date, and it must relay the bytes.
 		return upstream, nil
 	}
-	return objectpull.Peer{Node: node, Address: m.GetAddress(), Copy: m.GetCopy()}, err
+	return objectpull.Peer{Node: node, Address: m.GetAddress(), Optional: m.GetOptionalSource()}, err
 }

@@ -31,7 +31,7 @@ type pull struct {
 
 	// The node's lock guards these fields.
 	batch   *batch        // the pulls with which it asks for its first source
-	from    transfer.From // how it reads from the latest source
+	from    transfer.From // how it reads from its source; the zero value while it has none
 	source  id.Node       // the latest source; the zero value until the pull has one
 	since   int64         // when the pull got its first source, by the loop's clock
 	tried   []id.Node     // the sources so far
@@ -162,7 +162,7 @@ func (lc *Locations) run(ctx context.Context, t *trackedValue, p *pull) {
 	err = p.sources.Run(ctx, lc.Loop.Locked, func(err error, progress bool) {
 		if t.pull == p {
 			lc.Log.Debug("a source of a value has failed", "object", t.object.ID, "error", err)
-			t.failure = err
+			t.failure, p.from = err, transfer.From{}
 			lc.apply(t, t.state.FetchFailed(distribution.FailureOf(err), progress))
 		}
 	})
@@ -192,7 +192,7 @@ func (lc *Locations) fetchFrom(t *trackedValue, p objectpull.Peer) {
 		t.pull.since = lc.Loop.Now()
 	}
 	if !slices.Contains(t.pull.tried, p.Node) {
-		from.Optional, t.pull.tried = p.Copy && !from.Key.Relay, append(t.pull.tried, p.Node)
+		from.Optional, t.pull.tried = p.Optional && !from.Key.Relay, append(t.pull.tried, p.Node)
 	}
 	t.pull.from = from
 	t.pull.sources.ReadFrom(from)

@@ -101,11 +101,20 @@ func (o *Object) originServes(r Request) bool {
 		o.state == Located && !slices.Contains(r.Avoid, o.origin.Node) && o.origin.Node != r.From.Node
 }
 
+// hasOtherCopy reports whether a reader could use a complete copy instead of the origin.
+func (o *Object) hasOtherCopy(r Request) bool {
+	return slices.ContainsFunc(o.copies, func(c *replica) bool {
+		return c.complete && c.Node != o.origin.Node && !slices.Contains(r.Avoid, c.Node)
+	})
+}
+
 // assign records that a request is sent to a copy, or else to the origin. It returns that source.
 func (o *Object) assign(r Request, c *replica) Peer {
 	source := o.originPeer()
 	if c != nil {
 		source = c.asSource()
+	} else if source != (Peer{}) {
+		source.Optional = source.Optional || o.hasOtherCopy(r)
 	}
 	if reader := o.find(r.From.Node); reader != nil && r.Receiving && !reader.complete {
 		o.cfg.Load.connect(reader, source.Node, c)

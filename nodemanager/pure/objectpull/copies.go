@@ -27,7 +27,7 @@ type replica struct {
 // asSource returns the node of a copy, for the reader that is sent there.
 func (c *replica) asSource() Peer {
 	source := c.Peer
-	source.Copy = true
+	source.Optional = true
 	return source
 }
 

@@ -13,8 +13,8 @@ type Peer struct {
 	// Link is the caller's record of its link to the node. It is nil for an origin that the upstream has named. It must
 	// be comparable.
 	Link any
-	// Copy means that the node was chosen as a source for its copy, so that the value is also on another node.
-	Copy bool
+	// Optional is set in a chosen source if the value is on another node too. A reader soon leaves it if it is silent.
+	Optional bool
 }
 
 // Request is the question of a node that needs a source.

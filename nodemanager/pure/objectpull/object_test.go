@@ -49,9 +49,22 @@ func TestReadersThatWaitForTheOriginFormAChainInTheOrderOfTheirRequests(t *testi
 	}
 	for i, e := range effects[1:] {
 		source := linked(i)
-		if source.Copy = i > 0; e.Request.From != linked(i+1) || e.Peer != source {
+		if source.Optional = i > 0; e.Request.From != linked(i+1) || e.Peer != source {
 			t.Errorf("%+v is sent to %+v, want %+v", e.Request.From, e.Peer, source)
 		}
+	}
+}
+
+func TestTheOriginIsOptionalOnlyIfAnotherNodeHasACompleteCopy(t *testing.T) {
+	t.Parallel()
+	origin := linked(0)
+	o := New(Config{Upstream: origin, AtUpstream: true, Owner: true, Size: hopCost / 4, Load: new(Load)})
+	for reader, optional := range []bool{false, true} {
+		source := o.Locate(Request{From: linked(reader + 1), Receiving: true})[0].Peer
+		if source.Node != origin.Node || source.Optional != optional {
+			t.Errorf("reader %d gets the source %+v", reader, source)
+		}
+		o.Copied(linked(reader + 1))
 	}
 }
 

@@ -543,7 +543,7 @@ class Vacancy(_message.Message):
     def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ..., standby_limit: _Optional[int] = ..., standby_wait_ns: _Optional[int] = ..., ahead: _Optional[str] = ..., drain_round: _Optional[int] = ..., any_bundle: bool = ..., copied_object_ids: _Optional[bytes] = ...) -> None: ...
 
 class Location(_message.Message):
-    __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value", "rate", "file_kind", "file_size", "copy")
+    __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value", "rate", "file_kind", "file_size", "optional_source")
     class Op(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         OP_UNSPECIFIED: _ClassVar[Location.Op]
@@ -578,7 +578,7 @@ class Location(_message.Message):
     RATE_FIELD_NUMBER: _ClassVar[int]
     FILE_KIND_FIELD_NUMBER: _ClassVar[int]
     FILE_SIZE_FIELD_NUMBER: _ClassVar[int]
-    COPY_FIELD_NUMBER: _ClassVar[int]
+    OPTIONAL_SOURCE_FIELD_NUMBER: _ClassVar[int]
     op: Location.Op
     object_id: bytes
     stamp: int
@@ -591,8 +591,8 @@ class Location(_message.Message):
     rate: int
     file_kind: int
     file_size: int
-    copy: bool
-    def __init__(self, op: _Optional[_Union[Location.Op, str]] = ..., object_id: _Optional[bytes] = ..., stamp: _Optional[int] = ..., number: _Optional[int] = ..., node_id: _Optional[bytes] = ..., address: _Optional[str] = ..., avoid: _Optional[bytes] = ..., receiving: bool = ..., value: _Optional[bytes] = ..., rate: _Optional[int] = ..., file_kind: _Optional[int] = ..., file_size: _Optional[int] = ..., copy: bool = ...) -> None: ...
+    optional_source: bool
+    def __init__(self, op: _Optional[_Union[Location.Op, str]] = ..., object_id: _Optional[bytes] = ..., stamp: _Optional[int] = ..., number: _Optional[int] = ..., node_id: _Optional[bytes] = ..., address: _Optional[str] = ..., avoid: _Optional[bytes] = ..., receiving: bool = ..., value: _Optional[bytes] = ..., rate: _Optional[int] = ..., file_kind: _Optional[int] = ..., file_size: _Optional[int] = ..., optional_source: bool = ...) -> None: ...
 
 class Result(_message.Message):
     __slots__ = ("sequence", "index", "object_id", "value", "size", "overflowing", "returned")
