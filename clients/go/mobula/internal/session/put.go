@@ -17,7 +17,7 @@ func (s *Session) Put(ctx context.Context, t id.Task, encoded []byte, b Blocker)
 	oid := t.Object(0)
 	m := mobulav1.Put{ObjectId: oid[:], Value: encoded}
 	var pcs [1]uintptr
-	runtime.Callers(5, pcs[:])
+	runtime.Callers(6, pcs[:]) // the caller of mobula.Put, which gets here through three functions of package core
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	size := uint64(m.SizeVT() + laterFields)
