@@ -18,6 +18,8 @@ from mobula._network_bench.team import Team
 
 _SMALL_BYTES = 1000
 _SMALL_REPEATS = 100
+_CLEANUP_SECONDS = 5.0
+"""How long each step of the cleanup may take after a failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,19 +164,33 @@ def small_allreduce(team: Team, load: Load, encrypt: bool = True) -> Sample:
         return Sample(_sums(team, payloads(_SMALL_REPEATS, _SMALL_BYTES), with_barriers=True) / _SMALL_REPEATS, 0)
 
 
+class _Copy(NamedTuple):
+    """A node's copy of a working directory."""
+
+    node: str
+    path: str
+    files: list[Payload]
+
+
 def working_dir(team: Team, load: Load) -> Sample:
     """A new job starts its actors with a working_dir, less the time of the same job with a nearly empty directory."""
-    _start_job(team, payloads(1, 1))  # Only the first job with a directory pays for the imports that it needs.
-    empty = _start_job(team, payloads(1, 1))
     sent = payloads(10, load.size // 10)
-    full = _start_job(team, sent)
-    team.connect()
+    copies: list[_Copy] = []
+    try:
+        _start_job(team, payloads(1, 1), copies)  # Only the first job with a directory pays for its imports.
+        empty = _start_job(team, payloads(1, 1), copies)
+        full = _start_job(team, sent, copies)
+    except BaseException:
+        with contextlib.suppress(Exception):  # The first error says what has happened.
+            _remove_copies(team, copies, min(team.timeout, _CLEANUP_SECONDS))
+        raise
+    _remove_copies(team, copies, team.timeout)
     team.start_peers()
     return Sample(max(full - empty, 0.0), 10 * sent[0].size)
 
 
-def _start_job(team: Team, files: list[Payload]) -> float:
-    """Returns the seconds from the start of a job with these files until all its actors run."""
+def _start_job(team: Team, files: list[Payload], copies: list[_Copy]) -> float:
+    """Returns the seconds from the start of a job with these files until all its actors run, and adds their copies."""
     team.close()
     with tempfile.TemporaryDirectory(prefix="mobula-network-") as directory:
         for payload in files:
@@ -186,23 +202,33 @@ def _start_job(team: Team, files: list[Payload]) -> float:
             seconds = time.perf_counter() - start
             team.get([peer.verify_files.remote(files) for peer in team.peers])
         except BaseException:
-            with contextlib.suppress(Exception):  # The first error says what has happened.
-                _remove_snapshots(team, files, min(team.timeout, 5.0))
+            with contextlib.suppress(Exception):
+                copies += _find_copies(team, files, min(team.timeout, _CLEANUP_SECONDS))
             raise
-        _remove_snapshots(team, files, team.timeout)
+        copies += _find_copies(team, files, team.timeout)
     return seconds
 
 
-def _remove_snapshots(team: Team, files: list[Payload], timeout: float) -> None:
-    """Removes the job's directory from the caches of the nodes, because no later job can use it."""
-    peers = [team.new_peer(team.own_node()), *team.peers]
+def _find_copies(team: Team, files: list[Payload], timeout: float) -> list[_Copy]:
+    """Returns the copies of the job's directory on those nodes that answer in time."""
+    nodes = [team.own_node(), *team.nodes]
+    peers = [team.new_peer(nodes[0]), *team.peers]
     asked = [peer.run.remote(os.getcwd) for peer in peers]
     ready, _ = team.ray.wait(asked, num_returns=len(asked), timeout=timeout)
-    removals = [
-        peer.run.remote(remove_snapshot, path, files) for peer, path in zip(peers, asked, strict=True) if path in ready
-    ]
-    team.ray.wait(removals, num_returns=len(removals), timeout=timeout)
-    team.ray.get(removals, timeout=timeout)
+    return [_Copy(node, team.ray.get(path), files) for node, path in zip(nodes, asked, strict=False) if path in ready]
+
+
+def _remove_copies(team: Team, copies: list[_Copy], timeout: float) -> None:
+    """Removes directories from the caches of the nodes, because no later job can use them.
+
+    A new job does that, because a worker that starts for a directory's own job would create its lock file again.
+    """
+    team.connect()
+    peers = {node: team.new_peer(node) for node in {copy.node for copy in copies}}
+    removals = [peers[copy.node].run.remote(remove_snapshot, copy.path, copy.files) for copy in copies]
+    if removals:
+        team.ray.wait(removals, num_returns=len(removals), timeout=timeout)
+        team.ray.get(removals, timeout=timeout)
 
 
 PATTERNS = {
