@@ -295,3 +295,6 @@ func ok() *mobulav1.CommandResult {
 func refuse(code mobulav1.ResultCode, format string, args ...any) *mobulav1.CommandResult {
 	return &mobulav1.CommandResult{Code: code, Message: fmt.Sprintf(format, args...)}
 }
+
+// since reports whether the entry that is being applied has the rules of a version, or later ones.
+func (s *State) since(version uint32) bool { return s.version == 0 || s.version >= version }

@@ -2056,7 +2056,9 @@ type Replacement struct {
 	// The max_restarts of that code.
 	OtherMaxRestarts int32 `protobuf:"varint,4,opt,name=other_max_restarts,json=otherMaxRestarts,proto3" json:"other_max_restarts,omitempty"`
 	// With PHASE_FAILED: why; at most 4 KiB.
-	Failure       string `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The class of the code that does not have the actor. It is empty if both have the same class.
+	OtherClass    string `protobuf:"bytes,6,opt,name=other_class,json=otherClass,proto3" json:"other_class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2126,6 +2128,13 @@ func (x *Replacement) GetFailure() string {
 	return ""
 }
 
+func (x *Replacement) GetOtherClass() string {
+	if x != nil {
+		return x.OtherClass
+	}
+	return ""
+}
+
 // ReplaceActor takes one step in the replacement of an actor's code.
 type ReplaceActor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2144,7 +2153,9 @@ type ReplaceActor struct {
 	// With KIND_REQUEST: its encoded DetachedActor; at most 1 MiB.
 	Spec []byte `protobuf:"bytes,7,opt,name=spec,proto3" json:"spec,omitempty"`
 	// With KIND_FAIL: why; at most 4 KiB.
-	Failure       string `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
+	// With KIND_REQUEST: the class of the new code; at most 256 bytes. If it is empty, the class stays.
+	Class         string `protobuf:"bytes,9,opt,name=class,proto3" json:"class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2235,6 +2246,13 @@ func (x *ReplaceActor) GetFailure() string {
 	return ""
 }
 
+func (x *ReplaceActor) GetClass() string {
+	if x != nil {
+		return x.Class
+	}
+	return ""
+}
+
 // CheckpointRecord is the latest checkpoint of an actor. It is in the actor's shard, and is deleted once the actor can never restart.
 type CheckpointRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2250,8 +2268,10 @@ type CheckpointRecord struct {
 	Callers []*CallerRecord `protobuf:"bytes,5,rep,name=callers,proto3" json:"callers,omitempty"`
 	// As in CallerRecord, for the callers that are not listed.
 	ForgottenBeforeUnixNs int64 `protobuf:"fixed64,6,opt,name=forgotten_before_unix_ns,json=forgottenBeforeUnixNs,proto3" json:"forgotten_before_unix_ns,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// When the state was committed, Unix time in nanoseconds. It is 0 without a state, and for a state that version 0.4.0 has committed.
+	StateUnixNs   int64 `protobuf:"varint,7,opt,name=state_unix_ns,json=stateUnixNs,proto3" json:"state_unix_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckpointRecord) Reset() {
@@ -2322,6 +2342,13 @@ func (x *CheckpointRecord) GetCallers() []*CallerRecord {
 func (x *CheckpointRecord) GetForgottenBeforeUnixNs() int64 {
 	if x != nil {
 		return x.ForgottenBeforeUnixNs
+	}
+	return 0
+}
+
+func (x *CheckpointRecord) GetStateUnixNs() int64 {
+	if x != nil {
+		return x.StateUnixNs
 	}
 	return 0
 }
@@ -4895,7 +4922,9 @@ type MarkActorDead struct {
 	// Why the incarnation ended.
 	Cause *Cause `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
 	// Whether it stays dead even if it has restarts left.
-	NoRestart     bool `protobuf:"varint,4,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
+	NoRestart bool `protobuf:"varint,4,opt,name=no_restart,json=noRestart,proto3" json:"no_restart,omitempty"`
+	// With no_restart: whether a program has killed it, or it has asked to exit. Otherwise a detached actor with a durable state waits for a node.
+	Requested     bool `protobuf:"varint,5,opt,name=requested,proto3" json:"requested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4954,6 +4983,13 @@ func (x *MarkActorDead) GetCause() *Cause {
 func (x *MarkActorDead) GetNoRestart() bool {
 	if x != nil {
 		return x.NoRestart
+	}
+	return false
+}
+
+func (x *MarkActorDead) GetRequested() bool {
+	if x != nil {
+		return x.Requested
 	}
 	return false
 }
@@ -9315,7 +9351,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\tunclaimed\x18\x19 \x01(\bR\tunclaimed\x12%\n" +
 	"\x0ehas_checkpoint\x18\x1a \x01(\bR\rhasCheckpoint\x12\x18\n" +
 	"\adurable\x18\x1b \x01(\bR\adurable\x128\n" +
-	"\vreplacement\x18\x1c \x01(\v2\x16.mobula.v1.ReplacementR\vreplacement\"\xb3\x02\n" +
+	"\vreplacement\x18\x1c \x01(\v2\x16.mobula.v1.ReplacementR\vreplacement\"\xd4\x02\n" +
 	"\vReplacement\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\fR\trequestId\x122\n" +
@@ -9323,14 +9359,16 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\fother_job_id\x18\x03 \x01(\fR\n" +
 	"otherJobId\x12,\n" +
 	"\x12other_max_restarts\x18\x04 \x01(\x05R\x10otherMaxRestarts\x12\x18\n" +
-	"\afailure\x18\x05 \x01(\tR\afailure\"g\n" +
+	"\afailure\x18\x05 \x01(\tR\afailure\x12\x1f\n" +
+	"\vother_class\x18\x06 \x01(\tR\n" +
+	"otherClass\"g\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fPHASE_REQUESTED\x10\x01\x12\x10\n" +
 	"\fPHASE_TRYING\x10\x02\x12\x0e\n" +
 	"\n" +
 	"PHASE_DONE\x10\x03\x12\x10\n" +
-	"\fPHASE_FAILED\x10\x04\"\xd3\x02\n" +
+	"\fPHASE_FAILED\x10\x04\"\xe9\x02\n" +
 	"\fReplaceActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x120\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1c.mobula.v1.ReplaceActor.KindR\x04kind\x12 \n" +
@@ -9340,20 +9378,22 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x06job_id\x18\x05 \x01(\fR\x05jobId\x12!\n" +
 	"\fmax_restarts\x18\x06 \x01(\x05R\vmaxRestarts\x12\x12\n" +
 	"\x04spec\x18\a \x01(\fR\x04spec\x12\x18\n" +
-	"\afailure\x18\b \x01(\tR\afailure\"M\n" +
+	"\afailure\x18\b \x01(\tR\afailure\x12\x14\n" +
+	"\x05class\x18\t \x01(\tR\x05class\"M\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_REQUEST\x10\x01\x12\x0e\n" +
 	"\n" +
 	"KIND_YIELD\x10\x02\x12\r\n" +
-	"\tKIND_FAIL\x10\x03\"\x9a\x02\n" +
+	"\tKIND_FAIL\x10\x03\"\xbe\x02\n" +
 	"\x10CheckpointRecord\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x15\n" +
 	"\x06job_id\x18\x02 \x01(\fR\x05jobId\x126\n" +
 	"\aversion\x18\x03 \x01(\v2\x1c.mobula.v1.CheckpointVersionR\aversion\x120\n" +
 	"\x05state\x18\x04 \x01(\v2\x1a.mobula.v1.CheckpointStateR\x05state\x121\n" +
 	"\acallers\x18\x05 \x03(\v2\x17.mobula.v1.CallerRecordR\acallers\x127\n" +
-	"\x18forgotten_before_unix_ns\x18\x06 \x01(\x10R\x15forgottenBeforeUnixNs\"\xeb\x01\n" +
+	"\x18forgotten_before_unix_ns\x18\x06 \x01(\x10R\x15forgottenBeforeUnixNs\x12\"\n" +
+	"\rstate_unix_ns\x18\a \x01(\x03R\vstateUnixNs\"\xeb\x01\n" +
 	"\x0fCheckpointState\x126\n" +
 	"\aversion\x18\x01 \x01(\v2\x1c.mobula.v1.CheckpointVersionR\aversion\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x12\n" +
@@ -9551,13 +9591,14 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12&\n" +
 	"\x04node\x18\x03 \x01(\v2\x12.mobula.v1.NodeRefR\x04node\x12\x1b\n" +
 	"\tworker_id\x18\x04 \x01(\fR\bworkerId\x12\x10\n" +
-	"\x03pid\x18\x05 \x01(\x05R\x03pid\"\x93\x01\n" +
+	"\x03pid\x18\x05 \x01(\x05R\x03pid\"\xb1\x01\n" +
 	"\rMarkActorDead\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12&\n" +
 	"\x05cause\x18\x03 \x01(\v2\x10.mobula.v1.CauseR\x05cause\x12\x1d\n" +
 	"\n" +
-	"no_restart\x18\x04 \x01(\bR\tnoRestart\"\\\n" +
+	"no_restart\x18\x04 \x01(\bR\tnoRestart\x12\x1c\n" +
+	"\trequested\x18\x05 \x01(\bR\trequested\"\\\n" +
 	"\bEndActor\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x1d\n" +
 	"\n" +

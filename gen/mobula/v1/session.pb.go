@@ -6904,7 +6904,9 @@ type Checkpoint struct {
 	// Only with Options.durable or Options.replace, before the constructor's Done: the actor has checkpoint methods, and its worker reports their errors.
 	Ready bool `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
 	// Only with Options.durable, before a call's Done: why the state was not saved. The node keeps the first 4 KiB.
-	Error         string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	// With error: the call has tried to end the process, without asking for the actor's exit.
+	EndsProcess   bool `protobuf:"varint,7,opt,name=ends_process,json=endsProcess,proto3" json:"ends_process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6979,6 +6981,13 @@ func (x *Checkpoint) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *Checkpoint) GetEndsProcess() bool {
+	if x != nil {
+		return x.EndsProcess
+	}
+	return false
 }
 
 // Done gives the node the outcome of one Execute.
@@ -8285,7 +8294,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"CallOrigin\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\x06R\x06caller\x12*\n" +
 	"\x11submitted_unix_ns\x18\x02 \x01(\x10R\x0fsubmittedUnixNs\x125\n" +
-	"\x17answered_before_unix_ns\x18\x03 \x01(\x10R\x14answeredBeforeUnixNs\"\xbe\x01\n" +
+	"\x17answered_before_unix_ns\x18\x03 \x01(\x10R\x14answeredBeforeUnixNs\"\xe1\x01\n" +
 	"\n" +
 	"Checkpoint\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x1b\n" +
@@ -8293,7 +8302,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05value\x18\x03 \x01(\fR\x05value\x126\n" +
 	"\aversion\x18\x04 \x01(\v2\x1c.mobula.v1.CheckpointVersionR\aversion\x12\x14\n" +
 	"\x05ready\x18\x05 \x01(\bR\x05ready\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\tR\x05error\"\xe5\x01\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\x12!\n" +
+	"\fends_process\x18\a \x01(\bR\vendsProcess\"\xe5\x01\n" +
 	"\x04Done\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x18\n" +
 	"\aresults\x18\x02 \x03(\fR\aresults\x12\x16\n" +

@@ -2588,6 +2588,12 @@ type ActorInfo struct {
 	LabelSelector map[string]string `protobuf:"bytes,16,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The alternatives to label_selector, as in Options.
 	FallbackStrategy []string `protobuf:"bytes,17,rep,name=fallback_strategy,json=fallbackStrategy,proto3" json:"fallback_strategy,omitempty"`
+	// Whether it has the option durable.
+	Durable bool `protobuf:"varint,18,opt,name=durable,proto3" json:"durable,omitempty"`
+	// The size of the state in its committed checkpoint; 0 if it has none.
+	CheckpointBytes uint64 `protobuf:"varint,19,opt,name=checkpoint_bytes,json=checkpointBytes,proto3" json:"checkpoint_bytes,omitempty"`
+	// When that state was committed, Unix time in nanoseconds; 0 if that is not known.
+	CheckpointUnixNs int64 `protobuf:"varint,20,opt,name=checkpoint_unix_ns,json=checkpointUnixNs,proto3" json:"checkpoint_unix_ns,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2704,6 +2710,27 @@ func (x *ActorInfo) GetFallbackStrategy() []string {
 		return x.FallbackStrategy
 	}
 	return nil
+}
+
+func (x *ActorInfo) GetDurable() bool {
+	if x != nil {
+		return x.Durable
+	}
+	return false
+}
+
+func (x *ActorInfo) GetCheckpointBytes() uint64 {
+	if x != nil {
+		return x.CheckpointBytes
+	}
+	return 0
+}
+
+func (x *ActorInfo) GetCheckpointUnixNs() int64 {
+	if x != nil {
+		return x.CheckpointUnixNs
+	}
+	return 0
 }
 
 // ListActorsRequest asks for actors. Filters that are set must all match.
@@ -5819,7 +5846,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12/\n" +
 	"\bcoverage\x18\x03 \x01(\v2\x13.mobula.v1.CoverageR\bcoverage\x12\x1f\n" +
 	"\vby_executor\x18\x14 \x01(\bR\n" +
-	"byExecutor\"\xe9\x05\n" +
+	"byExecutor\"\xdc\x06\n" +
 	"\tActorInfo\x12.\n" +
 	"\x06record\x18\x01 \x01(\v2\x16.mobula.v1.ActorRecordR\x06record\x12#\n" +
 	"\rwaiting_calls\x18\x02 \x01(\x04R\fwaitingCalls\x12#\n" +
@@ -5833,7 +5860,10 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\x03use\x18\x0e \x01(\v2\x12.mobula.v1.WorkUseR\x03use\x12\x1b\n" +
 	"\trepr_name\x18\x0f \x01(\tR\breprName\x12N\n" +
 	"\x0elabel_selector\x18\x10 \x03(\v2'.mobula.v1.ActorInfo.LabelSelectorEntryR\rlabelSelector\x12+\n" +
-	"\x11fallback_strategy\x18\x11 \x03(\tR\x10fallbackStrategy\x1a9\n" +
+	"\x11fallback_strategy\x18\x11 \x03(\tR\x10fallbackStrategy\x12\x18\n" +
+	"\adurable\x18\x12 \x01(\bR\adurable\x12)\n" +
+	"\x10checkpoint_bytes\x18\x13 \x01(\x04R\x0fcheckpointBytes\x12,\n" +
+	"\x12checkpoint_unix_ns\x18\x14 \x01(\x03R\x10checkpointUnixNs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +

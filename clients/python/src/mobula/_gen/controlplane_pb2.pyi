@@ -352,7 +352,7 @@ class ActorRecord(_message.Message):
     def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., status: _Optional[_Union[ActorStatus, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., detached: bool = ..., max_restarts: _Optional[int] = ..., restarts: _Optional[int] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ..., spec: _Optional[bytes] = ..., created_unix_ns: _Optional[int] = ..., ended_unix_ns: _Optional[int] = ..., ended_revision: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., home: _Optional[_Union[NodeRef, _Mapping]] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., waiting: bool = ..., offered_to: _Optional[_Union[NodeRef, _Mapping]] = ..., declined: _Optional[_Iterable[_Union[NodeRef, _Mapping]]] = ..., unclaimed: bool = ..., has_checkpoint: bool = ..., durable: bool = ..., replacement: _Optional[_Union[Replacement, _Mapping]] = ..., **kwargs) -> None: ...
 
 class Replacement(_message.Message):
-    __slots__ = ("request_id", "phase", "other_job_id", "other_max_restarts", "failure")
+    __slots__ = ("request_id", "phase", "other_job_id", "other_max_restarts", "failure", "other_class")
     class Phase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         PHASE_UNSPECIFIED: _ClassVar[Replacement.Phase]
@@ -370,12 +370,14 @@ class Replacement(_message.Message):
     OTHER_JOB_ID_FIELD_NUMBER: _ClassVar[int]
     OTHER_MAX_RESTARTS_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
+    OTHER_CLASS_FIELD_NUMBER: _ClassVar[int]
     request_id: bytes
     phase: Replacement.Phase
     other_job_id: bytes
     other_max_restarts: int
     failure: str
-    def __init__(self, request_id: _Optional[bytes] = ..., phase: _Optional[_Union[Replacement.Phase, str]] = ..., other_job_id: _Optional[bytes] = ..., other_max_restarts: _Optional[int] = ..., failure: _Optional[str] = ...) -> None: ...
+    other_class: str
+    def __init__(self, request_id: _Optional[bytes] = ..., phase: _Optional[_Union[Replacement.Phase, str]] = ..., other_job_id: _Optional[bytes] = ..., other_max_restarts: _Optional[int] = ..., failure: _Optional[str] = ..., other_class: _Optional[str] = ...) -> None: ...
 
 class ReplaceActor(_message.Message):
     __slots__ = ("actor_id", "kind", "incarnation", "request_id", "job_id", "max_restarts", "spec", "failure")
@@ -397,6 +399,7 @@ class ReplaceActor(_message.Message):
     MAX_RESTARTS_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
+    CLASS_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     kind: ReplaceActor.Kind
     incarnation: int
@@ -405,23 +408,25 @@ class ReplaceActor(_message.Message):
     max_restarts: int
     spec: bytes
     failure: str
-    def __init__(self, actor_id: _Optional[bytes] = ..., kind: _Optional[_Union[ReplaceActor.Kind, str]] = ..., incarnation: _Optional[int] = ..., request_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., max_restarts: _Optional[int] = ..., spec: _Optional[bytes] = ..., failure: _Optional[str] = ...) -> None: ...
+    def __init__(self, actor_id: _Optional[bytes] = ..., kind: _Optional[_Union[ReplaceActor.Kind, str]] = ..., incarnation: _Optional[int] = ..., request_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., max_restarts: _Optional[int] = ..., spec: _Optional[bytes] = ..., failure: _Optional[str] = ..., **kwargs) -> None: ...
 
 class CheckpointRecord(_message.Message):
-    __slots__ = ("actor_id", "job_id", "version", "state", "callers", "forgotten_before_unix_ns")
+    __slots__ = ("actor_id", "job_id", "version", "state", "callers", "forgotten_before_unix_ns", "state_unix_ns")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     CALLERS_FIELD_NUMBER: _ClassVar[int]
     FORGOTTEN_BEFORE_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    STATE_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     job_id: bytes
     version: _task_pb2.CheckpointVersion
     state: CheckpointState
     callers: _containers.RepeatedCompositeFieldContainer[CallerRecord]
     forgotten_before_unix_ns: int
-    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., version: _Optional[_Union[_task_pb2.CheckpointVersion, _Mapping]] = ..., state: _Optional[_Union[CheckpointState, _Mapping]] = ..., callers: _Optional[_Iterable[_Union[CallerRecord, _Mapping]]] = ..., forgotten_before_unix_ns: _Optional[int] = ...) -> None: ...
+    state_unix_ns: int
+    def __init__(self, actor_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., version: _Optional[_Union[_task_pb2.CheckpointVersion, _Mapping]] = ..., state: _Optional[_Union[CheckpointState, _Mapping]] = ..., callers: _Optional[_Iterable[_Union[CallerRecord, _Mapping]]] = ..., forgotten_before_unix_ns: _Optional[int] = ..., state_unix_ns: _Optional[int] = ...) -> None: ...
 
 class CheckpointState(_message.Message):
     __slots__ = ("version", "value", "size", "digest", "places", "owners", "aliases")
@@ -835,16 +840,18 @@ class MarkActorAlive(_message.Message):
     def __init__(self, actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., node: _Optional[_Union[NodeRef, _Mapping]] = ..., worker_id: _Optional[bytes] = ..., pid: _Optional[int] = ...) -> None: ...
 
 class MarkActorDead(_message.Message):
-    __slots__ = ("actor_id", "incarnation", "cause", "no_restart")
+    __slots__ = ("actor_id", "incarnation", "cause", "no_restart", "requested")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     NO_RESTART_FIELD_NUMBER: _ClassVar[int]
+    REQUESTED_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     incarnation: int
     cause: Cause
     no_restart: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., no_restart: bool = ...) -> None: ...
+    requested: bool
+    def __init__(self, actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., cause: _Optional[_Union[Cause, _Mapping]] = ..., no_restart: bool = ..., requested: bool = ...) -> None: ...
 
 class EndActor(_message.Message):
     __slots__ = ("actor_id", "no_restart", "reason")

@@ -1292,20 +1292,22 @@ class CallOrigin(_message.Message):
     def __init__(self, caller: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., answered_before_unix_ns: _Optional[int] = ...) -> None: ...
 
 class Checkpoint(_message.Message):
-    __slots__ = ("actor_id", "object_id", "value", "version", "ready", "error")
+    __slots__ = ("actor_id", "object_id", "value", "version", "ready", "error", "ends_process")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    ENDS_PROCESS_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     object_id: bytes
     value: bytes
     version: _task_pb2.CheckpointVersion
     ready: bool
     error: str
-    def __init__(self, actor_id: _Optional[bytes] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., version: _Optional[_Union[_task_pb2.CheckpointVersion, _Mapping]] = ..., ready: bool = ..., error: _Optional[str] = ...) -> None: ...
+    ends_process: bool
+    def __init__(self, actor_id: _Optional[bytes] = ..., object_id: _Optional[bytes] = ..., value: _Optional[bytes] = ..., version: _Optional[_Union[_task_pb2.CheckpointVersion, _Mapping]] = ..., ready: bool = ..., error: _Optional[str] = ..., ends_process: bool = ...) -> None: ...
 
 class Done(_message.Message):
     __slots__ = ("handle", "results", "failed", "run_ns", "exit_actor", "error_names", "exit_worker", "waited_ns")

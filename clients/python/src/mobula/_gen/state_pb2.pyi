@@ -516,7 +516,7 @@ class SummarizeTasksResponse(_message.Message):
     def __init__(self, rows: _Optional[_Iterable[_Union[TaskSummary, _Mapping]]] = ..., total: _Optional[int] = ..., coverage: _Optional[_Union[Coverage, _Mapping]] = ..., by_executor: bool = ...) -> None: ...
 
 class ActorInfo(_message.Message):
-    __slots__ = ("record", "waiting_calls", "running_calls", "call_site", "labels", "resources", "placement_group_id", "runtime_env", "use", "repr_name", "label_selector", "fallback_strategy")
+    __slots__ = ("record", "waiting_calls", "running_calls", "call_site", "labels", "resources", "placement_group_id", "runtime_env", "use", "repr_name", "label_selector", "fallback_strategy", "durable", "checkpoint_bytes", "checkpoint_unix_ns")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -550,6 +550,9 @@ class ActorInfo(_message.Message):
     REPR_NAME_FIELD_NUMBER: _ClassVar[int]
     LABEL_SELECTOR_FIELD_NUMBER: _ClassVar[int]
     FALLBACK_STRATEGY_FIELD_NUMBER: _ClassVar[int]
+    DURABLE_FIELD_NUMBER: _ClassVar[int]
+    CHECKPOINT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CHECKPOINT_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     record: _controlplane_pb2.ActorRecord
     waiting_calls: int
     running_calls: int
@@ -562,7 +565,10 @@ class ActorInfo(_message.Message):
     repr_name: str
     label_selector: _containers.ScalarMap[str, str]
     fallback_strategy: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, record: _Optional[_Union[_controlplane_pb2.ActorRecord, _Mapping]] = ..., waiting_calls: _Optional[int] = ..., running_calls: _Optional[int] = ..., call_site: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., use: _Optional[_Union[WorkUse, _Mapping]] = ..., repr_name: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ...) -> None: ...
+    durable: bool
+    checkpoint_bytes: int
+    checkpoint_unix_ns: int
+    def __init__(self, record: _Optional[_Union[_controlplane_pb2.ActorRecord, _Mapping]] = ..., waiting_calls: _Optional[int] = ..., running_calls: _Optional[int] = ..., call_site: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., placement_group_id: _Optional[bytes] = ..., runtime_env: _Optional[str] = ..., use: _Optional[_Union[WorkUse, _Mapping]] = ..., repr_name: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ..., durable: bool = ..., checkpoint_bytes: _Optional[int] = ..., checkpoint_unix_ns: _Optional[int] = ...) -> None: ...
 
 class ListActorsRequest(_message.Message):
     __slots__ = ("limit", "status", "job_id", "actor_id", "page_token", "scope", "actor_ids", "newest_first")

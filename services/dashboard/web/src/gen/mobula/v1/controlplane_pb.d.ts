@@ -1170,6 +1170,13 @@ export declare type Replacement = Message<"mobula.v1.Replacement"> & {
    * @generated from field: string failure = 5;
    */
   failure: string;
+
+  /**
+   * The class of the code that does not have the actor. It is empty if both have the same class.
+   *
+   * @generated from field: string other_class = 6;
+   */
+  otherClass: string;
 };
 
 /**
@@ -1213,6 +1220,13 @@ export declare type ReplacementJson = {
    * @generated from field: string failure = 5;
    */
   failure?: string;
+
+  /**
+   * The class of the code that does not have the actor. It is empty if both have the same class.
+   *
+   * @generated from field: string other_class = 6;
+   */
+  otherClass?: string;
 };
 
 /**

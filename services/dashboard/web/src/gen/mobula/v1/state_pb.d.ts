@@ -2203,6 +2203,27 @@ export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
    * @generated from field: repeated string fallback_strategy = 17;
    */
   fallbackStrategy: string[];
+
+  /**
+   * Whether it has the option durable.
+   *
+   * @generated from field: bool durable = 18;
+   */
+  durable: boolean;
+
+  /**
+   * The size of the state in its committed checkpoint; 0 if it has none.
+   *
+   * @generated from field: uint64 checkpoint_bytes = 19;
+   */
+  checkpointBytes: bigint;
+
+  /**
+   * When that state was committed, Unix time in nanoseconds; 0 if that is not known.
+   *
+   * @generated from field: int64 checkpoint_unix_ns = 20;
+   */
+  checkpointUnixNs: bigint;
 };
 
 /**
@@ -2294,6 +2315,27 @@ export declare type ActorInfoJson = {
    * @generated from field: repeated string fallback_strategy = 17;
    */
   fallbackStrategy?: string[];
+
+  /**
+   * Whether it has the option durable.
+   *
+   * @generated from field: bool durable = 18;
+   */
+  durable?: boolean;
+
+  /**
+   * The size of the state in its committed checkpoint; 0 if it has none.
+   *
+   * @generated from field: uint64 checkpoint_bytes = 19;
+   */
+  checkpointBytes?: string;
+
+  /**
+   * When that state was committed, Unix time in nanoseconds; 0 if that is not known.
+   *
+   * @generated from field: int64 checkpoint_unix_ns = 20;
+   */
+  checkpointUnixNs?: string;
 };
 
 /**
