@@ -98,7 +98,7 @@ func (s *State) markActorAlive(c *mobulav1.MarkActorAlive) *mobulav1.CommandResu
 			c.GetIncarnation(), c.GetActorId(), actor.GetWorkerId()), actor)
 	}
 	next := proto.CloneOf(actor)
-	next.Status, next.Unclaimed = mobulav1.ActorStatus_ACTOR_STATUS_ALIVE, false
+	next.Status, next.Unclaimed, next.Declined = mobulav1.ActorStatus_ACTOR_STATUS_ALIVE, false, nil
 	next.Node, next.WorkerId, next.Pid = node.GetRef(), c.GetWorkerId(), c.GetPid()
 	s.putActor(next)
 	replacementsOf(s).onAlive(next)
@@ -107,6 +107,11 @@ func (s *State) markActorAlive(c *mobulav1.MarkActorAlive) *mobulav1.CommandResu
 
 // markActorDead ends an incarnation; the next one begins if the actor may restart.
 func (s *State) markActorDead(c *mobulav1.MarkActorDead) *mobulav1.CommandResult {
+	if waiting, _ := s.actors.get(string(c.GetActorId())); waiting.GetWaiting() && c.GetRequested() &&
+		c.GetIncarnation() >= waiting.GetIncarnation() { // The request has met the actor while its node gave it up.
+		s.releaseName(waiting)
+		return about(ok(), s.finalizeActor(waiting, c.GetCause()))
+	}
 	actor, refused := s.incarnation(c.GetActorId(), c.GetIncarnation())
 	if known, _ := s.alive(c.GetActorId()); refused != nil && s.awaits(known, c) {
 		if !c.GetNoRestart() {
@@ -126,6 +131,9 @@ func (s *State) markActorDead(c *mobulav1.MarkActorDead) *mobulav1.CommandResult
 	}
 	if isTrying(actor) && c.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 		return about(ok(), replacementsOf(s).wait(actor, "the new owner could not submit the constructor"))
+	}
+	if !c.GetRequested() && durableStatesOf(s).guards(actor) {
+		return about(ok(), durableStatesOf(s).giveUp(actor, c.GetCause().GetMessage(), c.GetCause().GetNode()))
 	}
 	markedDead := s.finalizeActor(actor, c.GetCause())
 	s.releaseName(actor)
@@ -207,7 +215,10 @@ func (s *State) transferActor(c *mobulav1.InheritActor) *mobulav1.CommandResult 
 		return about(refuse(mobulav1.ResultCode_RESULT_CODE_ALREADY_EXISTS, "actor %x has lost its name %q",
 			c.GetActorId(), actor.GetName()), actor)
 	}
-	actor = withoutOffer(actor)
+	declined := actor.GetDeclined()
+	if actor = withoutOffer(actor); durableStatesOf(s).guards(actor) {
+		actor.Declined = declined
+	}
 	actor.Home, actor.EndedUnixNs, actor.EndedRevision = newOwner.GetRef(), 0, 0
 	if actor.GetDetached() && !restorableOf(s).knowsWaiting() {
 		actor.JobId = c.GetJobId()

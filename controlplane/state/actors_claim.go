@@ -45,6 +45,8 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 		next.Home = node.GetRef()
 	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && !isHost:
 		next.Home = actor.GetNode()
+	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && durableStatesOf(s).guards(actor):
+		return about(ok(), durableStatesOf(s).giveUp(actor, "its owner has released it", node.GetRef()))
 	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner: // The host was lost, and nobody wants the actor any more.
 		s.releaseName(actor)
 		return about(ok(), s.finalizeActor(actor,

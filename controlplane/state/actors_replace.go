@@ -40,6 +40,9 @@ func validateReplaceActor(c *mobulav1.ReplaceActor) error {
 		if n := len(c.GetSpec()); n == 0 || n > MaxValue || c.GetMaxRestarts() == 0 || c.GetMaxRestarts() < -1 {
 			return invalid("a replacement needs restarts, and a spec of 1 to %d bytes", MaxValue)
 		}
+		if len(c.GetClass()) > MaxName {
+			return invalid("class has %d bytes, the limit is %d", len(c.GetClass()), MaxName)
+		}
 		return first(err, checkID("request_id", c.GetRequestId()), checkID("job_id", c.GetJobId()))
 	case mobulav1.ReplaceActor_KIND_YIELD:
 		return first(err, checkIncarnation(c.GetIncarnation()))
@@ -60,6 +63,10 @@ func (rp replacements) apply(c *mobulav1.ReplaceActor) *mobulav1.CommandResult {
 		}
 		return about(ok(), rp.wait(a, "its code is being replaced"))
 	}
+	if waiting, _ := s.actors.get(string(c.GetActorId())); waiting.GetWaiting() && s.since(10) &&
+		c.GetKind() == mobulav1.ReplaceActor_KIND_REQUEST {
+		return rp.request(waiting, c)
+	}
 	a, refused := s.alive(c.GetActorId())
 	if refused != nil {
 		return refused
@@ -79,7 +86,7 @@ func (rp replacements) apply(c *mobulav1.ReplaceActor) *mobulav1.CommandResult {
 	}
 }
 
-// request begins the replacement of a live actor.
+// request begins the replacement of an actor that is alive, or that waits for a node.
 func (rp replacements) request(a *mobulav1.ActorRecord, c *mobulav1.ReplaceActor) *mobulav1.CommandResult {
 	s := rp.state
 	switch {
@@ -100,6 +107,12 @@ func (rp replacements) request(a *mobulav1.ActorRecord, c *mobulav1.ReplaceActor
 	next.Replacement = &mobulav1.Replacement{
 		RequestId: c.GetRequestId(), Phase: mobulav1.Replacement_PHASE_REQUESTED, OtherJobId: c.GetJobId(),
 		OtherMaxRestarts: c.GetMaxRestarts(),
+	}
+	if c.GetClass() != a.GetClass() {
+		next.Replacement.OtherClass = c.GetClass()
+	}
+	if a.GetWaiting() { // There is nothing to stop, and no node may be able to run the earlier code.
+		return about(ok(), rp.wait(next, a.GetCause().GetMessage()))
 	}
 	s.putActor(next)
 	rp.askToYield(next) // The earlier code may never start again.
@@ -147,6 +160,9 @@ func (rp replacements) onLost(next *mobulav1.ActorRecord) {
 	r := next.GetReplacement()
 	next.JobId, r.OtherJobId = r.GetOtherJobId(), next.GetJobId()
 	next.MaxRestarts, r.OtherMaxRestarts, next.Unclaimed = r.GetOtherMaxRestarts(), next.GetMaxRestarts(), true
+	if r.GetOtherClass() != "" {
+		next.Class, r.OtherClass = r.GetOtherClass(), next.GetClass()
+	}
 	if isRequested(next) {
 		r.Phase = mobulav1.Replacement_PHASE_TRYING
 		next.Spared = next.GetRestarts() // The new code has all of its restarts.

@@ -76,7 +76,8 @@ const (
 //     placement groups can yield their bundles.
 //   - Version 9 adds CommitCheckpoint, the table of checkpoints and ReplaceActor. A waiting actor with durable calls
 //     keeps its name.
-//   - Version 10 lets a detached actor with a durable state wait after every death that nobody has requested.
+//   - Version 10 lets a detached actor with a durable state wait after every death that nobody has requested. A waiting
+//     actor can be replaced, and a replacement can change the class.
 const EntryVersion = 10
 
 // idSize is the length of node, job, actor, task, worker and client ids.

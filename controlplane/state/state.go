@@ -238,7 +238,7 @@ func (s *State) dispatch(c *mobulav1.Command) *mobulav1.CommandResult {
 	case *mobulav1.Command_PutKey:
 		return s.putKey(k.PutKey)
 	case *mobulav1.Command_DeleteKey:
-		return s.deleteKey(k.DeleteKey)
+		return durableStatesOf(s).deleteKey(k.DeleteKey)
 	case *mobulav1.Command_PutLineage:
 		return s.putLineage(k.PutLineage)
 	case *mobulav1.Command_DeleteLineage:
