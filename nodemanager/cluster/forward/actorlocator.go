@@ -39,8 +39,21 @@ type ActorLocator struct {
 	peers  *peers.Links
 	remote *remoteobjects.Table
 
+	waiting WaitingActors
+
 	latest map[id.Actor]located // where actors were last found; an entry may be outdated
 }
+
+// WaitingActors restarts the actors that wait for a node. Package recovery implements it.
+type WaitingActors interface {
+	// Hasten lets an actor restart before the others, and reports whether it is offered to this node.
+	Hasten(aid id.Actor) (offered bool)
+	// TryAgain restarts an actor that all nodes have declined, if this node can run it by now.
+	TryAgain(aid id.Actor)
+}
+
+// Connect completes the locator.
+func (al *ActorLocator) Connect(waiting WaitingActors) { al.waiting = waiting }
 
 // located is the result of one round of a search. If no field but actor is set, the search must continue.
 type located struct {
@@ -62,6 +75,9 @@ func (al *ActorLocator) answer(aid id.Actor) (*mobulav1.ActorLocation, *mobulav1
 	}
 	m := &mobulav1.ActorLocation{ActorId: aid[:]}
 	switch {
+	case (a == nil || a.Remote() || a.State() == lifecycle.Dead) && al.waiting.Hasten(aid):
+		m.State = mobulav1.ActorLocation_STATE_PENDING
+		return m, nil
 	case a == nil || a.Remote():
 	case a.TakesPeerCalls():
 		m.State, m.Incarnation, m.Name = mobulav1.ActorLocation_STATE_STARTING, a.Incarnation(), a.Name
@@ -162,7 +178,7 @@ func (al *ActorLocator) Prepare(j *kernel.Job, aid id.Actor) {
 	al.Loop.Locked(func() {
 		_, known := al.recall(j, aid)
 		a := al.actors.Get(aid)
-		needed = !known && (a == nil || a.Remote())
+		needed = !known && (a == nil || a.Remote() || a.State() == lifecycle.Dead)
 	})
 	if needed {
 		al.newSearch(j, aid).next()

@@ -129,6 +129,10 @@ func (s *actorSearch) follow(ctx context.Context, r *searchRound, c clue) (locat
 			s.askNode(ctx, r, c.record.GetHome().GetNodeId(), nil)
 		} else if c.record.GetCause().GetKind() != mobulav1.CauseKind_CAUSE_KIND_NODE_LOST {
 			return located{death: s.recordedDeath(c.record)}, true
+		} else if offered := c.record.GetOfferedTo(); offered != nil {
+			s.askNode(ctx, r, offered.GetNodeId(), nil) // That node then restarts this actor first.
+		} else if errorreason.WillRestart(c.record) {
+			s.Loop.Locked(func() { s.locator.waiting.TryAgain(s.actor) })
 		}
 		return located{}, false
 	}
@@ -202,6 +206,11 @@ func (s *actorSearch) conclude(r *searchRound) located {
 	case r.record.record == nil:
 		if settled && time.Since(s.deadSince) >= recordGrace {
 			return located{death: cmp.Or(s.stopped, execution.UnknownActor(s.actor))}
+		}
+	case errorreason.WillRestart(r.record.record):
+		if overdue {
+			s.began = time.Now()
+			return located{unreachable: errorreason.WaitsForNode(r.record.record)}
 		}
 	case r.record.record.GetMaxRestarts() == 0, settled && !r.record.record.GetWaiting(),
 		time.Since(s.deadSince) > restartTimeout+s.Config.ExtraLease && !r.pending:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
@@ -25,7 +26,7 @@ import (
 //   - An offer is answered, unless the control plane has withdrawn it or the node closes.
 //   - This node restarts an actor only after the control plane has granted that.
 //
-// run, and the methods that take a context, run without the lock.
+// The methods that take a context run without the lock.
 type ActorRestorer struct {
 	*kernel.Shared
 	recorder       *recorder.Recorder
@@ -42,8 +43,14 @@ type ActorRestorer struct {
 	driverRoutes   *peers.DriverRoutes
 	replace        *ReplaceSteps
 
-	offers []id.Actor // the first is being answered
+	offers    offerQueue
+	providing chan struct{}     // has an element while files are loaded, so that many actors load a directory once
+	retried   map[id.Actor]bool // the declined actors that this node has tried again since retriedAt
+	retriedAt int64
 }
+
+// retryPause is how long this node waits before it tries an actor again that all nodes have declined.
+const retryPause = 5 * time.Second
 
 // offeredActor is what this node has read about a waiting actor.
 type offeredActor struct {
@@ -67,19 +74,38 @@ func (ar *ActorRestorer) OnOffer(actor []byte) {
 	if err != nil {
 		return
 	}
-	if ar.offers = append(ar.offers, aid); len(ar.offers) == 1 {
-		ar.Loop.GoBackground(func() { ar.run(aid) })
+	ar.offers.add(aid)
+	ar.answerNext()
+}
+
+// Hasten implements forward.WaitingActors.
+func (ar *ActorRestorer) Hasten(aid id.Actor) (offered bool) {
+	offered = ar.offers.hasten(aid)
+	ar.answerNext()
+	return offered
+}
+
+// TryAgain implements forward.WaitingActors.
+func (ar *ActorRestorer) TryAgain(aid id.Actor) {
+	if now := ar.Loop.Now(); ar.retried == nil || now-ar.retriedAt > int64(retryPause) {
+		ar.retried, ar.retriedAt = make(map[id.Actor]bool), now
+	}
+	if !ar.retried[aid] {
+		ar.retried[aid] = true
+		ar.offers.add(aid)
+		ar.Hasten(aid)
 	}
 }
 
-// run answers the offers in order, beginning with that of an actor. It tries each until the control plane has answered.
-func (ar *ActorRestorer) run(aid id.Actor) {
-	for more := true; more && untilDone(ar.Ctx, func() error { return ar.answer(ar.Ctx, aid) }) == nil; {
-		ar.Loop.Locked(func() {
-			if ar.offers = ar.offers[1:]; len(ar.offers) > 0 {
-				aid = ar.offers[0]
-			} else {
-				more = false
+// answerNext begins to answer as many offers as it may. It tries each until the control plane has answered.
+func (ar *ActorRestorer) answerNext() {
+	for aid, ok := ar.offers.take(); ok; aid, ok = ar.offers.take() {
+		ar.Loop.GoBackground(func() {
+			if untilDone(ar.Ctx, func() error { return ar.answer(ar.Ctx, aid) }) == nil {
+				ar.Loop.Locked(func() {
+					ar.offers.done(aid)
+					ar.answerNext()
+				})
 			}
 		})
 	}
@@ -112,18 +138,25 @@ func (ar *ActorRestorer) answer(ctx context.Context, aid id.Actor) error {
 	if err != nil && !errors.Is(err, errCannotRestart) && !errors.Is(err, errLacksFile) {
 		return err
 	}
+	var claimed <-chan struct{}
 	ar.Loop.Locked(func() {
 		switch {
 		case err != nil:
 			ar.decline(o.record, err)
 		case possible:
-			ar.claim(o)
+			claimed = ar.claim(o)
 		case o.isTrial():
 			ar.decline(o.record, errors.New("the placement group of its new code is gone"))
 		default:
 			ar.restorable.forget(aid)
 		}
 	})
+	if claimed != nil { // Otherwise thousands of claims would queue up before that of an urgent actor.
+		select {
+		case <-claimed:
+		case <-ctx.Done():
+		}
+	}
 	return nil
 }
 
@@ -133,7 +166,9 @@ func (ar *ActorRestorer) prepare(ctx context.Context, o *offeredActor, spec []by
 	if o.ownerlessActor, err = decodeOwnerless(spec); err != nil {
 		return false, fmt.Errorf("%w: %w", errCannotRestart, err)
 	}
-	if gone, err := ar.groups.IsGone(ctx, o.group()); gone || o.incomplete || err != nil {
+	// An actor with a durable state waits on this node for new code, and says that its group is gone.
+	waits := o.record.GetDurable() && !o.isTrial()
+	if gone, err := ar.groups.IsGone(ctx, o.group()); gone && !waits || o.incomplete || err != nil {
 		return false, err
 	}
 	handles, err := kernel.ActorRecords(ctx, ar.Shared, o.borrowed)
@@ -146,6 +181,12 @@ func (ar *ActorRestorer) prepare(ctx context.Context, o *offeredActor, spec []by
 	}
 	if err := ar.inputs.check(ctx, o.largeInputs()); err != nil {
 		return false, err
+	}
+	select {
+	case ar.providing <- struct{}{}:
+		defer func() { <-ar.providing }()
+	case <-ctx.Done():
+		return false, ctx.Err()
 	}
 	if err := ar.files.provide(ctx, o.ownerlessActor); err != nil {
 		return false, err
@@ -175,8 +216,9 @@ func (ar *ActorRestorer) decline(record *mobulav1.ActorRecord, why error) {
 	ar.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: m}}, nil)
 }
 
-// claim asks the control plane for an actor, and restarts the actor if that is granted.
-func (ar *ActorRestorer) claim(o *offeredActor) {
+// claim asks the control plane for an actor, and restarts the actor if that is granted. It returns a channel that is
+// closed after the answer, or nil if it has declined the actor.
+func (ar *ActorRestorer) claim(o *offeredActor) <-chan struct{} {
 	jid := id.Job(o.record.GetJobId())
 	j, err := ar.jobs.CreateRemote(&o.hello, o.executable) // It is used only if the job is not on this node by then.
 	if err == nil && o.hello.GetSendsExecutable() && o.executable == nil && !ar.jobs.Get(jid).HasProgram() {
@@ -185,8 +227,9 @@ func (ar *ActorRestorer) claim(o *offeredActor) {
 	if err != nil {
 		_ = o.executable.Close() // The file is read-only, and may be nil.
 		ar.decline(o.record, err)
-		return
+		return nil
 	}
+	answered := make(chan struct{})
 	c := &mobulav1.InheritActor{
 		ActorId: o.record.GetActorId(), From: o.record.GetNode().GetNodeId(), Node: ar.NodeRef(), SpareShutdown: true,
 		ReadRevision: o.record.GetEndedRevision(),
@@ -194,6 +237,7 @@ func (ar *ActorRestorer) claim(o *offeredActor) {
 	ar.recorder.Record(&mobulav1.Command{
 		Kind: &mobulav1.Command_InheritActor{InheritActor: c},
 	}, func(r *mobulav1.CommandResult, _ *mobulav1.ErrorValue) {
+		defer close(answered)
 		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK || ar.Loop.Closing() {
 			_ = o.executable.Close() // The file is read-only, and may be nil.
 			return
@@ -206,6 +250,7 @@ func (ar *ActorRestorer) claim(o *offeredActor) {
 			ar.restartInNew(o, j, r.GetIncarnation())
 		}
 	})
+	return answered
 }
 
 // restartInPresent restarts an actor whose job is on this node.

@@ -91,8 +91,9 @@ func New(
 	c.Restorer = &ActorRestorer{
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, actors: x.Actors, follower: p.Follower, peers: p.Links,
 		groups: f.GroupDirectory, ownerTransfers: c.OwnerTransfers, renewer: c.Renewer, files: c.RestorableFiles,
-		inputs: inputs, restorable: c.Restorable, driverRoutes: p.DriverRoutes,
+		inputs: inputs, restorable: c.Restorable, driverRoutes: p.DriverRoutes, providing: make(chan struct{}, 1),
 	}
+	f.Locator.Connect(c.Restorer)
 	c.Watcher = &NodeWatcher{
 		Shared: k.Shared, jobs: k.Jobs, peers: p.Links, groups: f.GroupDirectory, settler: p.Settler,
 		renewer: c.Renewer, handover: c.Handover, nodes: f.Nodes, onRecord: onNodeRecord, files: c.RestorableFiles,

@@ -40,7 +40,7 @@ func (rr *ReplaceRequests) Begin(a *kernel.Actor, target id.Actor, then func(*mo
 	environment, name, u := environmentOf(hello, a.Template.Frame), a.Name, rr.inputs.begin(a.ID, large)
 	m := &mobulav1.ReplaceActor{
 		ActorId: target[:], Kind: mobulav1.ReplaceActor_KIND_REQUEST, RequestId: a.ID[:], JobId: a.Job.ID[:],
-		MaxRestarts: a.Template.Options.GetMaxRestarts(),
+		MaxRestarts: a.Template.Options.GetMaxRestarts(), Class: a.Template.Frame.GetClass(),
 	}
 	started := rr.Loop.GoBackground(func() {
 		if err == nil {

@@ -110,12 +110,19 @@ func (at *ActorTable) onClaimAnswered(
 		late = limitClaim(at.Loop, a, at.Limits.Claim+LookupTimeout(at.Shared),
 			func() *mobulav1.ErrorValue { return holderUnreachableError(a) })
 	}
-	at.resolver.findHolder(a.Job,
-		&mobulav1.GetActor{Name: a.Name, Namespace: a.Namespace, ActorId: r.GetActorId()}, func() {
-			if !decide() {
-				at.claimAgain(a, late, true)
-			}
-		})
+	findHolder := func() {
+		at.resolver.findHolder(a.Job,
+			&mobulav1.GetActor{Name: a.Name, Namespace: a.Namespace, ActorId: r.GetActorId()}, func() {
+				if !decide() {
+					at.claimAgain(a, late, true)
+				}
+			})
+	}
+	if a.Template.Options.GetReplace() && !a.IsReplacing() {
+		at.replaceIfWaiting(a, id.Actor(r.GetActorId()), late, findHolder)
+	} else {
+		findHolder()
+	}
 }
 
 // claimAgain calls claim after NameRetry.

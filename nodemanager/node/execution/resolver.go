@@ -64,6 +64,13 @@ func (ar *ActorResolver) find(s *kernel.Session, q *mobulav1.GetActor, r *mobula
 			return nil
 		case ar.giveHandle(s, aid, r, false):
 			return nil
+		case errorreason.WillRestart(record):
+			ar.Cluster.Actors.PrepareCalls(s.Job, aid) // The search asks a node to restart this actor first.
+			if err = errorreason.WaitsForNode(record); record.GetOfferedTo() != nil || deadSince.IsZero() {
+				deadSince = time.Now()
+			} else if time.Since(deadSince) > ar.Limits.Answer {
+				cancel() // All nodes have declined it.
+			}
 		case record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD:
 			// It died with its node, or in an earlier epoch of this node.
 			if deadSince.IsZero() {
@@ -83,7 +90,7 @@ func (ar *ActorResolver) find(s *kernel.Session, q *mobulav1.GetActor, r *mobula
 		}
 		if !retry.Wait(ctx) {
 			r.Error = errorreason.UnreachedInLookup(q, cmp.Or(err, errors.New("it is stopping or changing its owner")))
-			if record.GetWaiting() {
+			if record.GetWaiting() && record.GetOfferedTo() == nil {
 				r.Error.Hint = errorreason.WaitingHint
 			}
 			return nil

@@ -168,6 +168,13 @@ func (a Actor) Unreachable(why error) *mobulav1.ErrorValue {
 	})
 }
 
+// KeepsState is the error of a call or a lookup that has waited too long for an actor with a durable state.
+func (a Actor) KeepsState(why error) *mobulav1.ErrorValue {
+	e := a.Unreachable(why)
+	e.Hint = "the actor keeps its state and tries again; remove the cause, or create it with the option replace"
+	return e
+}
+
 // Recorded is the death that the control plane has recorded for the actor.
 func (a Actor) Recorded(record *mobulav1.ActorRecord) *mobulav1.ErrorValue {
 	if record.GetCause().GetKind() == mobulav1.CauseKind_CAUSE_KIND_KILLED {
