@@ -73,6 +73,6 @@ func lostStateError(a *kernel.Actor, why error) *mobulav1.ErrorValue {
 // notRestoredError is the error of a call that has waited too long for the checkpoint of its actor.
 func notRestoredError(a *kernel.Actor, why error) *mobulav1.ErrorValue {
 	e := a.Identity().Unreachable(fmt.Errorf("its checkpoint cannot be read yet: %w", why))
-	e.Hint = "start the nodes that have had the checkpoint again, or kill the actor to give its state up"
+	e.Hint = "start the nodes that have had the checkpoint again, or restore a backup"
 	return e
 }

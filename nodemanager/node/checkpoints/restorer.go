@@ -248,7 +248,7 @@ func (rs *restorer) finish(x *restore, record *mobulav1.CheckpointRecord, failur
 	case failure == nil:
 	case !x.durable && hasUsable(&a.Checkpoint) && (final || errors.Is(failure, kernel.ErrNoCopy)):
 		// The owner's copy may lack the last calls, which is allowed.
-	case final, errors.Is(failure, kernel.ErrNoCopy) && !x.durable && !a.Detached():
+	case final && !a.MustNotEnd(rs.Shared), errors.Is(failure, kernel.ErrNoCopy) && !x.durable && !a.Detached():
 		rs.actors.End(a, lostStateError(a, failure), false)
 		return nil
 	default:

@@ -121,6 +121,7 @@ func (at *ActorTable) create(t *kernel.Task) {
 	}
 	at.Cluster.Actors.Added(a)
 	switch {
+	case t.Template.Refused != nil: // See failBeforeStart.
 	case t.ForwardedHere(), t.HasRun(): // The actor's owner, or its previous owner, has recorded it.
 		at.tasks.Schedule(t)
 	case a.Name != "", a.Detached() && at.Config.Network != nil && !a.Job.Transient():
@@ -140,8 +141,8 @@ func isOutdated(a *kernel.Actor, t *kernel.Task) bool {
 		!a.Creation.HasRunHere() && t.ForwardedHere() && t.Attempt() > a.Incarnation()
 }
 
-// failBeforeStart adds an actor whose runtime environment cannot be set up, and fails its constructor. Its calls then
-// report that cause.
+// failBeforeStart adds an actor whose template is refused, or whose runtime environment cannot be set up, and fails its
+// constructor. Its calls then report that cause.
 func (at *ActorTable) failBeforeStart(t *kernel.Task, e *mobulav1.ErrorValue) {
 	t.Await() // The constructor must not be dispatched.
 	at.create(t)
@@ -286,8 +287,13 @@ func (at *ActorTable) HandleDropped(a *kernel.Actor) {
 }
 
 // End makes an actor permanently dead. If kill is set and the actor has a process to itself, that process is killed.
+// If that would delete a durable state without a request, only the current incarnation ends.
 func (at *ActorTable) End(a *kernel.Actor, death *mobulav1.ErrorValue, kill bool) {
-	at.Lifecycle.TerminateActor(&a.Actor, death, kill, at.Loop.Now())
+	if a.MustNotEnd(at.Shared) {
+		at.Lifecycle.StopIncarnation(&a.Actor, death, at.Loop.Now())
+	} else {
+		at.Lifecycle.TerminateActor(&a.Actor, death, kill, at.Loop.Now())
+	}
 	at.Loop.ApplyLifecycleEffects()
 }
 
@@ -307,42 +313,6 @@ func (at *ActorTable) OnDead(a *kernel.Actor, death *mobulav1.ErrorValue) {
 		at.Remove(a.ID, a)
 	}
 	at.releaseHandle(a)
-}
-
-// Restart runs the constructor of an actor's next incarnation. pause is 0 unless the latest restart has failed.
-func (at *ActorTable) Restart(a *kernel.Actor, pause time.Duration) {
-	if a.State() == lifecycle.Dead {
-		return
-	}
-	prepareRestartHint(at.Loop, a)
-	if !a.IsAway() && a.Checkpoint.IsCurrentFor(a.Incarnation()) {
-		a.Checkpoint.NoteCurrentFor(a.Incarnation() + 1)
-	}
-	a.NoteAway(id.Node{})
-	t := at.tasks.newRestart(a)
-	if pause > 0 {
-		at.delayRestart(a, t, pause)
-	}
-	at.Lifecycle.ScheduleRestart(&a.Actor, &t.Task, at.Loop.Now())
-}
-
-// delayRestart makes the constructor t wait. The actor's owner learns that the actor is on this node, so that calls
-// come here and get the reason for their wait.
-func (at *ActorTable) delayRestart(a *kernel.Actor, t *kernel.Task, pause time.Duration) {
-	if o := a.Creation.Object(); o.Value() == nil {
-		at.objects.Resolve(o, objects.EmptyValue())
-	}
-	at.jobs.WarnOnce(a.Job, fmt.Sprintf("Actor %s has failed to restart. It keeps its state, and tries again.", a),
-		`"mobula list actors" shows the cause.`)
-	t.Await()
-	t.StartTimer(pause, func() {
-		at.Loop.Locked(func() {
-			if !at.Loop.Closing() {
-				at.Lifecycle.ArgResolved(&t.Task, false, at.Loop.Now())
-				at.Loop.ApplyLifecycleEffects()
-			}
-		})
-	})
 }
 
 // OnKillActor kills an actor, or passes the request on to the peer that owns or hosts the actor.

@@ -92,7 +92,7 @@ func (at *ActorTable) RecordDeath(a *kernel.Actor, cause *mobulav1.ErrorValue, f
 	}
 	kind := a.TakeCauseKind(final)
 	c := &mobulav1.Command{Kind: &mobulav1.Command_MarkActorDead{MarkActorDead: &mobulav1.MarkActorDead{
-		ActorId: a.ID[:], Incarnation: a.Incarnation(), NoRestart: final,
+		ActorId: a.ID[:], Incarnation: a.Incarnation(), NoRestart: final, Requested: final && a.EndIsRequested(),
 		Cause: &mobulav1.Cause{Kind: kind, Message: cause.GetMessage(), Node: at.NodeRef()},
 	}}}
 	if a.Name == "" && !a.OutlivesDriver() {

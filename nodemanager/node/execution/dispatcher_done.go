@@ -105,6 +105,7 @@ func (dp *Dispatcher) actorExited(a *kernel.Actor) {
 			call.MarkUnsent()
 		}
 	}
+	a.NoteExit()
 	dp.actors.End(a, a.Identity().Exited(), false)
 }
 

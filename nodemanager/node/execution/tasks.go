@@ -203,7 +203,7 @@ func (ts *TaskTable) start(s *kernel.Session, t *kernel.Task, m *mobulav1.Submit
 	if m.GetName() != "" {
 		t.Extend().Name = strings.Clone(m.GetName()) // The history must not keep the whole spec alive.
 	}
-	if t.Template.Refused != nil {
+	if t.Template.Refused != nil && !resumesState(t) {
 		ts.Fail(t, t.Template.Refused)
 		return
 	}
@@ -227,6 +227,10 @@ func (ts *TaskTable) start(s *kernel.Session, t *kernel.Task, m *mobulav1.Submit
 	if m.GetTimeoutNs() > 0 {
 		t.Extend().Deadline = ts.Loop.Now() + m.GetTimeoutNs()
 		ts.setDeadline(t, time.Duration(m.GetTimeoutNs()))
+	}
+	if t.Template.Refused != nil {
+		ts.actors.failBeforeStart(t, t.Template.Refused)
+		return
 	}
 	if e := ts.envs.Await(t); e != nil && t.Template.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		ts.Fail(t, e)

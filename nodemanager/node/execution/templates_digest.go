@@ -102,7 +102,19 @@ func warnOfOtherCode(jt *kernel.JobTable, wanted *kernel.Template, found *mobula
 				"the actor %q already exists, and its code differs from the code that this program would start.",
 				wanted.Options.GetName(),
 			),
-			"It keeps running its own code. To replace it, kill it and create it again, or use a new name.")
+			"It keeps running its own code. "+howToReplace(found.GetTemplate().GetOptions()))
+	}
+}
+
+// howToReplace says how to give new code to an actor with these options. Killing an actor deletes its checkpoint.
+func howToReplace(o *mobulav1.Options) string {
+	switch {
+	case o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED && o.GetMaxRestarts() != 0:
+		return "To give it this code, create it with the option replace instead of get_if_exists."
+	case o.GetDurable():
+		return "To run this code, use a new name."
+	default:
+		return "To replace it, kill it and create it again, or use a new name."
 	}
 }
 

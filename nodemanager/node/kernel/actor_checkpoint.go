@@ -3,7 +3,6 @@ package kernel
 import (
 	"encoding/binary"
 	"hash/fnv"
-	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
@@ -58,25 +57,6 @@ func (c *ActorCheckpoint) LearnDurable(durable bool) { c.remoteDurable = durable
 // HasDurableCalls reports whether the actor has the option durable.
 func (a *Actor) HasDurableCalls() bool {
 	return a.Template.Options.GetDurable() || a.Checkpoint.remoteDurable
-}
-
-// repeatsRestart reports whether the actor may have a durable state, and its constructor has failed on this node for a
-// reason that can pass.
-func (a *Actor) repeatsRestart(e *mobulav1.ErrorValue) bool {
-	hasNoState := a.Checkpoint.Saved == nil && a.Checkpoint.IsCurrentFor(a.Incarnation())
-	if !a.HasDurableCalls() || hasNoState || a.IsAway() {
-		return false
-	}
-	if a.Creation.ForwardedHere() && a.CreationTask() == &a.Creation.Task && Declines(e) {
-		return false // The owner tries another node.
-	}
-	return slices.Contains([]mobulav1.ErrorKind{
-		mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, mobulav1.ErrorKind_ERROR_KIND_BAD_VALUE,
-		mobulav1.ErrorKind_ERROR_KIND_RUNTIME_ENV, mobulav1.ErrorKind_ERROR_KIND_WORKER_START,
-		mobulav1.ErrorKind_ERROR_KIND_NOT_FOUND, mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,
-		mobulav1.ErrorKind_ERROR_KIND_STALE_STUBS, mobulav1.ErrorKind_ERROR_KIND_INTERNAL,
-		mobulav1.ErrorKind_ERROR_KIND_STORE_FULL, mobulav1.ErrorKind_ERROR_KIND_OUT_OF_DISK,
-	}, e.GetKind())
 }
 
 // OriginOf returns the origin of a call that a process of this node has made, and that is in flight. It returns nil

@@ -116,7 +116,9 @@ func newShared(ctx context.Context, cfg Config) (*Shared, error) {
 		NewExtra:          newExtras,
 		FromPeer:          func(t *lifecycle.Task) bool { return TaskBehind(t).CountedByPeer() },
 		Recorded:          func(t *lifecycle.Task) bool { return sh.Cluster.Tasks.CountedInRecord(TaskBehind(t)) },
-		RepeatsRestart:    func(a *lifecycle.Actor, e *mobulav1.ErrorValue) bool { return ActorOf(a).repeatsRestart(e) },
+		RepeatsRestart: func(a *lifecycle.Actor, e *mobulav1.ErrorValue) bool {
+			return ActorOf(a).repeatsRestart(sh, e)
+		},
 		Seed: func(t *lifecycle.Task) uint64 {
 			tid := TaskBehind(t).IDBytes()
 			return binary.LittleEndian.Uint64(tid) + binary.BigEndian.Uint64(tid[8:])

@@ -48,7 +48,7 @@ func New(
 	c.Inspector = &Inspector{
 		Shared: k.Shared, running: k.Running, workers: w.Table, actors: x.Actors, lister: c.Lister,
 	}
-	c.Stopper = &Stopper{Shared: k.Shared, jobs: k.Jobs, tasks: x.Tasks, actors: x.Actors}
+	c.Stopper = &Stopper{Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, tasks: x.Tasks, actors: x.Actors}
 	c.LimitWarner = &LimitWarner{
 		Shared: k.Shared, jobs: k.Jobs, envs: w.Envs, overflow: o.Overflow,
 		waits: make(map[limitWait]waitSample),

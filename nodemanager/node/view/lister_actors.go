@@ -98,6 +98,8 @@ func (ls *Lister) actorRow(a *kernel.Actor) *mobulav1.ActorInfo {
 		if a.DiedAt() > 0 {
 			record.EndedUnixNs = ls.Wall(a.DiedAt())
 		}
+	} else if e := a.LastEnd(); e != nil {
+		record.Cause = &mobulav1.Cause{Message: stateapi.Shorten(e.GetMessage())}
 	}
 	row := &mobulav1.ActorInfo{
 		Record: record, WaitingCalls: uint64(a.Waiting()), RunningCalls: uint64(len(a.InFlight())),
@@ -106,6 +108,7 @@ func (ls *Lister) actorRow(a *kernel.Actor) *mobulav1.ActorInfo {
 		LabelSelector:    a.Template.Options.GetLabelSelector(),
 		FallbackStrategy: a.Template.Options.GetFallbackStrategy(),
 		Use:              a.MeasuredUse().Row(),
+		Durable:          a.HasDurableCalls(),
 	}
 	if len(record.GetWorkerId()) > 0 {
 		row.ReprName = a.LastWorker.ActorRepr

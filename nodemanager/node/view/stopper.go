@@ -1,6 +1,7 @@
 package view
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
 // stopGrace is how long the session of a stopped job stays open, so that a driver that is busy writing can still read
@@ -24,9 +26,10 @@ const stopGrace = time.Second
 // Invariant: for each job, task and actor, at most one node acts. All other nodes answer NOT_FOUND.
 type Stopper struct {
 	*kernel.Shared
-	jobs   *kernel.JobTable
-	tasks  *execution.TaskTable
-	actors *execution.ActorTable
+	recorder *recorder.Recorder
+	jobs     *kernel.JobTable
+	tasks    *execution.TaskTable
+	actors   *execution.ActorTable
 }
 
 // Stop carries out a validated request. The caller must not hold the lock.
@@ -43,6 +46,11 @@ func (st *Stopper) Stop(r *mobulav1.StopRequest) (*mobulav1.StopResponse, error)
 			name, err = st.killActor(id.Actor(r.GetActorId()), r.GetAllowRestart(), r.GetRequester())
 		}
 	})
+	if status.Code(err) == codes.NotFound && len(r.GetActorId()) > 0 && !r.GetAllowRestart() {
+		if class, killed := st.killWaiting(id.Actor(r.GetActorId()), r.GetRequester()); killed {
+			name, err = class, nil
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -80,6 +88,13 @@ func (st *Stopper) cancelTask(tid id.Task, force bool, requester string) (string
 	switch {
 	case t == nil || t.ForwardedHere() || t.Latest().Done():
 		return "", status.Errorf(codes.NotFound, "no task %v is waiting or running", tid)
+	case t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.Template.Options.GetDurable():
+		return "", status.Errorf(codes.FailedPrecondition,
+			"task %v is the constructor of %s, which has a durable state, and cannot be cancelled", tid,
+			t.Template.Name)
+	case force && t.Target() != nil && t.Target().HasDurableCalls():
+		return "", status.Errorf(codes.FailedPrecondition,
+			"task %v is a call of an actor, and cannot be cancelled by force: cancel it without force", tid)
 	case t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
 		return "", status.Errorf(codes.FailedPrecondition,
 			"task %v is the constructor of %s, and cannot be cancelled: kill the actor, which has the same id", tid,
@@ -104,6 +119,20 @@ func (st *Stopper) killActor(aid id.Actor, allowRestart bool, requester string) 
 	st.Lifecycle.KillActor(&a.Actor, a.Identity().Stopped(requester+" killed it"), allowRestart, st.Loop.Now())
 	st.Loop.ApplyLifecycleEffects()
 	return a.Template.Name, nil
+}
+
+// killWaiting kills an actor that waits for a node. The control plane grants that to one node only. It runs without the
+// lock.
+func (st *Stopper) killWaiting(aid id.Actor, requester string) (class string, killed bool) {
+	ctx, cancel := context.WithTimeout(st.Ctx, st.Limits.Answer)
+	defer cancel()
+	record, err := kernel.ReadActor(ctx, st.Shared, aid)
+	if err != nil || !record.GetWaiting() {
+		return "", false
+	}
+	m := &mobulav1.EndActor{ActorId: aid[:], NoRestart: true, Reason: requester + " killed it"}
+	err = kernel.ApplyKeyCommand(ctx, st.recorder, &mobulav1.Command{Kind: &mobulav1.Command_EndActor{EndActor: m}})
+	return record.GetClass(), err == nil
 }
 
 // hostedByPeer reports whether an actor that this node owns, or its constructor, has been sent to a peer.

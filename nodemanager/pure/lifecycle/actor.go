@@ -94,6 +94,7 @@ type Actor struct {
 	blocked           int   // number of calls at the executor that are blocked in a get
 	calls
 	replacement
+	crashes
 }
 
 // killedStart records that an incarnation was killed while an executor ran its constructor. That incarnation gets no
@@ -189,7 +190,9 @@ func (l *Machine) actorStarted(a *Actor, x *Executor) {
 		return
 	}
 	a.state, a.executor, a.restartTask, a.onTrial = Alive, x, nil, false
-	a.restartPause = 0
+	if a.startedAt, a.served = l.now, false; a.killedStart.executor != x {
+		a.restartPause = 0
+	}
 	x.actors = append(x.actors, a)
 	l.emit(Effect{Kind: ActorStarted, Actor: a, Executor: x})
 	if x.remote {
@@ -290,8 +293,11 @@ func (l *Machine) freeLane(a *Actor) {
 	}
 }
 
-// crashed handles the death of the process that hosted an actor or ran its constructor. The actor restarts if it may.
-func (l *Machine) crashed(a *Actor, cause *mobulav1.ErrorValue) {
+// crashed handles the end of an incarnation. The actor restarts if it may.
+func (l *Machine) crashed(a *Actor, cause *mobulav1.ErrorValue) { l.endIncarnation(a, cause, cause, 0) }
+
+// endIncarnation is crashed with the least pause before the restart. Calls get cause, and listings get described.
+func (l *Machine) endIncarnation(a *Actor, cause, described *mobulav1.ErrorValue, pause int64) {
 	if a.state == Dead {
 		return
 	}
@@ -310,15 +316,29 @@ func (l *Machine) crashed(a *Actor, cause *mobulav1.ErrorValue) {
 	l.Routing().takeBackCalls(a, cause)
 	l.Routing().requeueReturned(a, a.Record.Identity().Restarting)
 	l.Routing().RefuseQueued(a, l.cfg.FromPeer, l.now)
-	l.emit(Effect{Kind: ActorCrashed, Actor: a, Error: cause})
-	l.emit(Effect{Kind: RestartActor, Actor: a, Delay: a.restartPause})
+	a.lastEnd = described
+	l.emit(Effect{Kind: ActorCrashed, Actor: a, Error: described})
+	l.emit(Effect{Kind: RestartActor, Actor: a, Delay: max(pause, a.restartPause)})
 }
 
-// ScheduleRestart schedules t, the constructor task of the actor's next incarnation.
-func (l *Machine) ScheduleRestart(a *Actor, t *Task, now int64) {
+// BeginRestart makes t the constructor task of the actor's next incarnation. ScheduleRestart follows, unless t fails.
+func (a *Actor) BeginRestart(t *Task) {
 	a.incarnation++
 	t.attempt, t.actor, a.restartTask = a.incarnation, a, t
-	l.Schedule(t, now)
+}
+
+// ScheduleRestart schedules the task of BeginRestart.
+func (l *Machine) ScheduleRestart(a *Actor, now int64) {
+	if l.Schedule(a.restartTask, now); a.HasCalls() {
+		l.restartFirst(a)
+	}
+}
+
+// restartFirst lets an actor that somebody calls restart before the others of its class.
+func (l *Machine) restartFirst(a *Actor) {
+	if a.state != Alive && a.incarnation > 1 && !a.Remote() {
+		l.sched.MoveToFront(&a.CreationTask().Sched)
+	}
 }
 
 // CreationFailed records that an actor's constructor task has failed, and terminates the actor. It modifies and keeps

@@ -195,6 +195,9 @@ func (l *Machine) queueCall(a *Actor, caller Caller, t *Task, retries int32, now
 		l.fail(t, a.pendingLimitError())
 		return false
 	}
+	if a.state != Alive && !a.HasCalls() {
+		l.restartFirst(a)
+	}
 	t.actor, t.retries = a, retries
 	a.of(caller).push(t)
 	a.waiting++

@@ -191,7 +191,7 @@ func (l *Machine) ExecutorGone(x *Executor, cause *mobulav1.ErrorValue, ordered 
 	actors := x.actors
 	x.actors = nil
 	for _, a := range actors {
-		l.crashed(a, cause)
+		l.processDied(a, x, cause)
 	}
 }
 
@@ -237,7 +237,7 @@ func (l *Machine) recoverStarted(t *Task, x *Executor, cause *mobulav1.ErrorValu
 	default: // a constructor, which uses the actor's restarts instead of retries
 		l.markDone(t)
 		l.emitOutcome(Effect{Kind: Drop, Task: t})
-		l.crashed(t.actor, cause)
+		l.processDied(t.actor, x, cause)
 	}
 }
 

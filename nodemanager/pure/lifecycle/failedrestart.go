@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -16,17 +17,40 @@ const restartPauseFirst, restartPauseMax = 250e6, 30e9
 // repeatsRestart reports whether a failure of a task only ends an incarnation of its actor.
 func (l *Machine) repeatsRestart(t *Task, e *mobulav1.ErrorValue) bool {
 	a := t.actor
-	return t.Spec.Kind == Creation && a != nil && a.state != Dead && !a.onTrial && t.Stopped() == nil &&
+	return t.Spec.Kind == Creation && a != nil && a.state != Dead && !a.onTrial &&
 		l.cfg.RepeatsRestart != nil && l.cfg.RepeatsRestart(a, e)
 }
 
 // restartFailed ends a constructor that has failed with e, and restarts its actor. Each waiting call uses a retry.
 func (l *Machine) restartFailed(t *Task, e *mobulav1.ErrorValue) {
-	a := t.actor
 	l.emitOutcome(Effect{Kind: Drop, Task: t})
+	e = cmp.Or(e, &mobulav1.ErrorValue{
+		Message: "an argument of its constructor has failed", Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
+	})
+	l.pauseRestarts(t.actor, e)
+	l.crashed(t.actor, e)
+}
+
+// pauseRestarts lengthens the pause before an actor's next restart, and tells its waiting calls why.
+func (l *Machine) pauseRestarts(a *Actor, e *mobulav1.ErrorValue) {
 	a.restartPause = min(max(2*a.restartPause, restartPauseFirst), restartPauseMax)
-	waiting := a.Record.Identity().Unreachable(fmt.Errorf("its restart has failed: %s", e.GetMessage()))
-	waiting.Hint = "the actor keeps its state and tries again; remove the cause, replace its code, or kill it"
-	l.Routing().Unreached(a, waiting, l.now)
-	l.crashed(a, e)
+	if a.state != Alive {
+		l.Routing().Unreached(a, a.Record.Identity().KeepsState(
+			fmt.Errorf("its restart has failed: %s", e.GetMessage())), l.now)
+	}
+}
+
+// RestartFails reports whether the latest restart of the actor has failed, and will be repeated.
+func (a *Actor) RestartFails() bool { return a.restartPause > 0 }
+
+// StopIncarnation ends the incarnation of an actor that cannot go on because of cause, and restarts the actor as after
+// a failed restart. An incarnation on another node is left to that node.
+func (l *Machine) StopIncarnation(a *Actor, cause *mobulav1.ErrorValue, now int64) {
+	l.now = now
+	x := cmp.Or(a.executor, a.CreationTask().executor)
+	if a.state == Dead || x == nil || x.remote {
+		return // A constructor that waits finds the cause again.
+	}
+	l.pauseRestarts(a, cause)
+	l.KillActor(a, cause, true, now)
 }

@@ -26,8 +26,8 @@ type Config struct {
 	// RepeatsRestart reports whether an actor restarts again after its constructor has failed with e, which is nil if
 	// an argument has failed. It may be nil.
 	RepeatsRestart func(a *Actor, e *mobulav1.ErrorValue) bool
-	// Seed returns a number that differs between tasks, from which the jitter of their retries is derived. Only a Spec
-	// with RetryDelayMax needs it.
+	// Seed returns a number that differs between tasks, and is the same in each attempt. The jitter of retries is
+	// derived from it. Only a Spec with RetryDelayMax needs it.
 	Seed func(t *Task) uint64
 }
 
@@ -83,8 +83,8 @@ const (
 	Alias
 	// ActorStarted: Actor is alive in Executor.
 	ActorStarted
-	// RestartActor: create a new constructor task for Actor, and pass it to ScheduleRestart. If Delay is not 0, the
-	// latest restart has failed, and the task must wait that long.
+	// RestartActor: create a new constructor task for Actor, and pass it to BeginRestart. Report ScheduleRestart after
+	// Delay, which is 0 unless the actor crashes repeatedly or its latest restart has failed.
 	RestartActor
 	// RestartRemotely: tell Executor, a remote node that runs the constructor of Actor, to kill that incarnation and
 	// start the next.

@@ -198,6 +198,7 @@ func (r Routing) MoveCalls(
 	}
 	a.calls = calls{route: a.route}
 	for _, b := range targets {
+		r.m.restartFirst(b)
 		r.m.sendCalls(b)
 	}
 }

@@ -324,7 +324,7 @@ func (l *Machine) Returned(t *Task, runNs, now int64) {
 	l.takeBack(t)
 	l.last.ran = max(1, runNs)
 	if t.Spec.Kind == Call {
-		t.actor.inFlight = without(t.actor.inFlight, t)
+		t.actor.inFlight, t.actor.served = without(t.actor.inFlight, t), true
 		l.updateActorCPU(t.actor)
 		return
 	}

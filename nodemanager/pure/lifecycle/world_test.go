@@ -301,7 +301,8 @@ func (w *world) applyLifecycleEffect(e Effect) {
 		w.l.Finished(&t.Task, nil, w.now)
 	case RestartActor:
 		a := record[*instance](e.Actor.Record)
-		w.l.ScheduleRestart(&a.Actor, &w.newTask(a.CreationTask().Spec).Task, w.now)
+		a.BeginRestart(&w.newTask(a.CreationTask().Spec).Task)
+		w.l.ScheduleRestart(&a.Actor, w.now)
 	case ForgetActor:
 		p := processOf(e.Executor.Record)
 		p.inbox = append(p.inbox, func() {

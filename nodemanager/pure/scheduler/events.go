@@ -88,6 +88,14 @@ func (s *Scheduler) Requeue(t *Task, front, isolate bool, now int64) {
 	s.submit(t, 0, front, now)
 }
 
+// MoveToFront makes a task the next one of its class. It does nothing unless the task is Queued.
+func (*Scheduler) MoveToFront(t *Task) {
+	if t.state == Queued {
+		t.Class.queue.remove(t)
+		t.Class.queue.pushFront(t)
+	}
+}
+
 // Reason returns the resource shortage that makes a task Infeasible or Unplaceable. It returns false if the reason is
 // not a resource.
 func (s *Scheduler) Reason(t *Task) (resource.Shortage, bool) {

@@ -305,12 +305,12 @@ def _existing(
     if not options.get("get_if_exists"):
         _replace_orphan(name, namespace)
     try:
-        handle, theirs = look_up(name, namespace)
+        handle, template = look_up(name, namespace)
     except ValueError:
         return None
     if options.get("get_if_exists"):
-        if digest and digest != theirs:
-            _warn_if_different(handle._mobula_id, name, digest, theirs)
+        if digest and digest != template.code_digest:
+            _warn_if_different(handle._mobula_id, name, digest, template.code_digest, _how_to_replace(template.options))
         return handle
     raise ActorAlreadyExistsError(
         f"The name {name} (namespace={namespace}) is already taken. "
@@ -337,8 +337,19 @@ def _replace_orphan(name: str, namespace: str | None) -> None:
         ask(state=session_pb2.StateCall(method="ReplaceOrphan1", request=request), refused=refused, s=session())
 
 
+def _how_to_replace(options: task_pb2.Options) -> str:
+    """Says how to give new code to an actor with these options. Killing an actor deletes its checkpoint."""
+    from mobula._gen import task_pb2
+
+    if options.lifetime == task_pb2.LIFETIME_DETACHED and options.max_restarts:
+        return "To give it this code, create it with the option replace instead of get_if_exists."
+    if options.durable:
+        return "To run this code, use a new name."
+    return "To replace it, kill it and create it again, or use a new name."
+
+
 @functools.lru_cache(maxsize=1024)  # so that it warns once for each actor
-def _warn_if_different(actor_id: bytes, name: str, ours: str, theirs: str) -> None:
+def _warn_if_different(actor_id: bytes, name: str, ours: str, theirs: str, advice: str) -> None:
     import logging
 
     from mobula._calls import code_digest
@@ -346,8 +357,9 @@ def _warn_if_different(actor_id: bytes, name: str, ours: str, theirs: str) -> No
     if code_digest.differ(ours, theirs):
         logging.getLogger("mobula").warning(
             'mobula: the actor "%s" already exists, and its code differs from the code that this program would start. '
-            "It keeps running its own code. To replace it, kill it and create it again, or use a new name.",
+            "It keeps running its own code. %s",
             name,
+            advice,
         )
 
 

@@ -336,8 +336,8 @@ def get_actor(name: str, namespace: str | None = None) -> ActorHandle[Any]:
     return look_up(name, namespace)[0]
 
 
-def look_up(name: str, namespace: str | None) -> tuple[ActorHandle[Any], str]:
-    """Is like `get_actor`, and also returns the digests of the actor's code."""
+def look_up(name: str, namespace: str | None) -> tuple[ActorHandle[Any], task_pb2.Template]:
+    """Is like `get_actor`, and also returns the template that has created the actor."""
     if not name:
         raise ValueError("Please supply a non-empty value to get_actor")
     check_namespace(namespace)
@@ -357,7 +357,7 @@ def look_up(name: str, namespace: str | None) -> tuple[ActorHandle[Any], str]:
     s = session()
     found = ask(get_actor=session_pb2.GetActor(name=name, namespace=namespace or ""), refused=refused, s=s).actor
     s.adopt(found.actor_id + INDEX_0)
-    return handle_of_template(found.actor_id, found.template, s), found.template.code_digest
+    return handle_of_template(found.actor_id, found.template, s), found.template
 
 
 def handle_of_template(actor_id: bytes, template: task_pb2.Template, s: Session | None) -> ActorHandle[Any]:

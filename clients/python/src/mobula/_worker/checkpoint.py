@@ -32,11 +32,17 @@ class Checkpointer:
         # The node keeps the checkpoint that arrives last. So this is held from reading a state until it has been sent.
         self._turn = threading.Lock()
         self._durable = options.durable  # the node must learn of each state that is not saved
+        self.ends_only_on_request = options.durable and options.lifetime == task_pb2.LIFETIME_DETACHED
         if options.durable or options.replace:
             self._tell_node(session_pb2.Checkpoint(actor_id=actor_id, ready=True))
 
     def _tell_node(self, checkpoint: session_pb2.Checkpoint) -> None:
         self._session.post(frames.CHECKPOINT, checkpoint.SerializeToString())
+
+    def report_exit(self, method: str) -> None:
+        """Tells the node that the running call has tried to end the process."""
+        error = f"its method {method} has called sys.exit(0)"
+        self._tell_node(session_pb2.Checkpoint(actor_id=self._actor_id, error=error, ends_process=True))
 
     def restore(self, execute: session_pb2.Execute) -> None:
         """Restores the state that the actor saved in its previous incarnation, if there is any."""

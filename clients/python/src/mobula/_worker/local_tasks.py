@@ -144,7 +144,7 @@ class LocalTasks:
     def _pack_error(self, task: LocalTask, e: BaseException) -> Packed:
         worker = self._worker
         if isinstance(e, SystemExit) and not task.cancelled:
-            if e.code != 0:
+            if e.code != 0 or (worker.keeps_state() and not isinstance(e, run.ActorExit)):
                 worker.system_exit(e)
             task.exits = True
         entry = run.Entry(task.template, None)

@@ -413,7 +413,10 @@ class Worker:
             if isinstance(e, ActorExit) or (
                 task.actor_id and self.actor is not None and e.code == 0 and type(e.code) is int
             ):
-                self._exited(execute, entry, e, run_ns)
+                if isinstance(e, ActorExit) or task.exits or not self.keeps_state():
+                    self._exited(execute, entry, e, run_ns)
+                else:
+                    self._undo_exit(execute, entry, e, run_ns)
                 return
             self.system_exit(e)
         if task.exits:  # exit_actor in an async method raises an ordinary exception
@@ -442,6 +445,16 @@ class Worker:
             self._spent |= spent
         finally:
             _drop_frames(e)
+
+    def keeps_state(self) -> bool:
+        """Reports whether the actor has a state that only ``exit_actor`` may end, and not ``sys.exit(0)``."""
+        return self.checkpointer is not None and self.checkpointer.ends_only_on_request
+
+    def _undo_exit(self, execute: session_pb2.Execute, entry: Entry, e: BaseException, run_ns: int) -> None:
+        """Fails a call that has called ``sys.exit(0)``. The node restarts the actor from its committed state."""
+        assert self.checkpointer is not None
+        self.checkpointer.report_exit(entry.short)
+        self.work.done(execute, [], run_ns, error=run.exit_error(e, entry, execute))
 
     def _exited(self, execute: session_pb2.Execute, entry: Entry, e: BaseException, run_ns: int) -> None:
         """Exits the actor.

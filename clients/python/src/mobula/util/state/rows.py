@@ -74,7 +74,7 @@ def actor_row(a: state_pb2.ActorInfo) -> ActorState:
     r = a.record
     name = _short(getattr(r, "class"))
     death = None
-    if r.cause.message:
+    if r.cause.message and ACTOR_STATES.get(r.status) == "DEAD":
         death = {
             "actor_died_error_context": {
                 "error_message": r.cause.message,
