@@ -38,8 +38,12 @@ func (c checkpointPort) NeedsCopy(state *mobulav1.CheckpointState) bool {
 
 func (c checkpointPort) LastCopies() int { return c.CheckpointFiles.Sweeper.LastCopies() }
 
-// onNodeRecord routes a change of the table of nodes to the components that keep copies on other nodes.
+// onNodeRecord routes a change of the table of nodes to the components that keep copies on other nodes, and to
+// spillback.
 func (c *Components) onNodeRecord(node id.Node, r *mobulav1.NodeRecord) {
+	if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE {
+		c.Forwarding.Spillback.OnNodeAlive(node)
+	}
 	if !c.CheckpointFiles.Nodes.OnRecord(node, r) {
 		return
 	}

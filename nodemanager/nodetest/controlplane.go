@@ -22,7 +22,7 @@ type Control struct {
 	Effects                            chan *mobulav1.Effect
 	Others                             []id.Node          // nodes that have free capacity
 	Alone                              map[string]id.Node // the only node that has each of these resources
-	Deaths                             chan id.Node
+	Deaths, Returns                    chan id.Node
 	Lineage                            *sync.Map   // of *mobulav1.LineageRecord; nodes may share it
 	Jobs                               *JobRecords // nil, or shared by nodes
 	Groups                             *GroupTable // nodes may share it
@@ -49,6 +49,7 @@ func newControl() *Control {
 	return &Control{
 		Effects: make(chan *mobulav1.Effect, 16),
 		Deaths:  make(chan id.Node, 1),
+		Returns: make(chan id.Node, 1),
 		Names:   make(map[string]*mobulav1.ActorRecord),
 		Actors:  make(map[string]*mobulav1.ActorRecord),
 		Keys:    make(map[string]*mobulav1.KeyRecord),
@@ -338,7 +339,7 @@ func (c *Control) WatchEffects(
 	return &effectStream{ctx: ctx, c: c}, nil
 }
 
-// deathStream is the stream of nodes that are declared dead.
+// deathStream is the stream of nodes that are declared dead, or that have started again.
 type deathStream struct {
 	grpc.ClientStream
 	ctx context.Context
@@ -348,6 +349,9 @@ type deathStream struct {
 // Recv returns the next one.
 func (s *deathStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
 	select {
+	case node := <-s.c.Returns:
+		event := &mobulav1.RecordEvent{Key: &mobulav1.RecordKey{Id: node[:]}, Record: NodeRecord(node)}
+		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{event}, Synced: true}, nil
 	case node := <-s.c.Deaths:
 		record := &mobulav1.NodeRecord{
 			Ref:    &mobulav1.NodeRef{NodeId: node[:], Epoch: 1},

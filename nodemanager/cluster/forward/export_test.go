@@ -59,3 +59,8 @@ func (sb *Spillback) FindNoNode(t *kernel.Template) { sb.onNodesSelected(t, 1, n
 
 // HeardAt returns when the peer of a link has last sent a result or a capacity report.
 func HeardAt(l *kernel.Link) int64 { return forwardingOf(l).heardAt }
+
+// TargetGone handles the answer that a node is dead, to a request of the time asked.
+func (sb *Spillback) TargetGone(j *kernel.Job, node id.Node, asked int64) {
+	sb.targetGone(j, &kernel.NoNodeError{Node: node}, asked)
+}

@@ -46,6 +46,9 @@ func (k *NodeKinds) IsFirst(node id.Node) bool {
 // isAccelerated reports whether a node is alive and has accelerators.
 func (k *NodeKinds) isAccelerated(node id.Node) bool { return k.accelerated[node] }
 
+// isAlive reports whether a node is alive and does not drain.
+func (k *NodeKinds) isAlive(node id.Node) bool { return k.plain[node] != nil || k.accelerated[node] }
+
 // isMixed reports whether the cluster has nodes of both kinds.
 func (k *NodeKinds) isMixed() bool { return len(k.plain) > 0 && len(k.accelerated) > 0 }
 

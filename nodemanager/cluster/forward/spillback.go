@@ -111,14 +111,6 @@ func (sb *Spillback) ForwardExcess(c *scheduler.Class) {
 	if t == nil || sb.Config.Network == nil || t.Routing.Undecided {
 		return
 	}
-	if e := t.Routing.NoNode; e != nil { // These are the restarts and retries of work that ran on that node.
-		for _, w := range queuedTasks(t) {
-			if !w.Done() {
-				sb.tasks.Fail(w, e)
-			}
-		}
-		return
-	}
 	left, idle := sb.Sched.Backlog(c, sb.Loop.Now()), 0
 	var links []*kernel.Link
 	var rooms []scheduler.Room

@@ -158,8 +158,8 @@ func (sb *Spillback) failIfRefused(t *kernel.Template, candidates []id.Node) boo
 		return false
 	}
 	if len(t.Routing.Targets) > 0 && t.Options.GetSchedulingStrategy().GetNodeAffinity().GetSoft() {
-		t.Routing.Anywhere = true
-		sb.reclassify(t)
+		sb.runAnywhere(t)
+		sb.expireRefusalsLater(t)
 		return true
 	}
 	e, queued := refusedEverywhere(t, refusals), sb.Sched.TakeBacklog(c, c.Queued(), sb.Loop.Now())
@@ -188,6 +188,9 @@ func (sb *Spillback) forgetRefusals(t *kernel.Template) {
 	if t.Routing.StartError != nil {
 		t.Routing.StartError = nil
 		sb.reclassify(t)
+	}
+	if t.Routing.Anywhere {
+		sb.probePreferred(t)
 	}
 }
 

@@ -68,7 +68,7 @@ func (sb *Spillback) selectNodes(t *kernel.Template, tasks int) {
 	r.Tasks = uint32(min(tasks, 1<<20))
 	// The job's peers and the nodes that have refused may be idle, and then come first in the answer.
 	r.Nodes = uint32(min(max(execution.SelectNodesMax, tasks)+len(j.Links)+refusingPeers(t), findRoomMax))
-	ids, infeasible := execution.WantedNodeIDs(t), t.Class.Infeasible()
+	ids, infeasible, asked := execution.WantedNodeIDs(t), t.Class.Infeasible(), sb.Loop.Now()
 	sb.Loop.GoBackground(func() {
 		ctx, cancel := context.WithTimeout(sb.Ctx, selectTimeout)
 		defer cancel()
@@ -79,8 +79,7 @@ func (sb *Spillback) selectNodes(t *kernel.Template, tasks int) {
 			ofJob.inFlight--
 			pace.inFlight = false
 			if unknown && t.Uses > 0 && !j.Ended() && !sb.Loop.Closing() {
-				t.Routing.NoNode = execution.UnknownNodes(t, ids)
-				sb.reclassify(t)
+				sb.failQueued(t, execution.UnknownNodes(t, ids), asked)
 				return
 			}
 			if err != nil {

@@ -16,6 +16,10 @@ import (
 
 // A node affinity or a placement group restricts the tasks of a template to some nodes, which are its targets. This
 // file connects to them, and decides what happens if they are gone or unreachable.
+//
+// A node that is gone may start again with the same id. So a template with a hard affinity never remembers that its
+// node is gone: a task fails only on an answer that the control plane has given after the task's submission. A template
+// with a soft affinity remembers it until the node is back.
 
 // outageGap is the pause between two checks after which an outage begins again. While tasks wait, the scheduler causes
 // a check every 50 ms.
@@ -36,6 +40,9 @@ func (o *targetOutage) continues(now int64) time.Duration {
 	return time.Duration(now - o.since)
 }
 
+// end makes the next wait count from its own start.
+func (o *targetOutage) end() { o.since = 0 }
+
 // connectTargets connects a job to the targets of a template whose tasks wait.
 func (sb *Spillback) connectTargets(t *kernel.Template) {
 	j := t.Job
@@ -46,24 +53,40 @@ func (sb *Spillback) connectTargets(t *kernel.Template) {
 			continue
 		}
 		sb.peers.BackOff(j, node) // It paces the attempts.
-		inGroup := t.Group != nil
+		inGroup, asked, version := t.Group != nil, sb.Loop.Now(), sb.nodes.currentVersion()
 		sb.Loop.GoBackground(func() {
-			ctx, cancel := context.WithTimeout(sb.Ctx, peers.DialTimeout)
-			defer cancel()
-			record, err := sb.peers.LiveNode(ctx, node)
-			if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING && !inGroup { // See sendsDespiteDrain.
-				err = &kernel.NoNodeError{Node: node, Drained: true}
-			} else if err == nil {
-				_, err = sb.peers.LinkTo(ctx, j, node)
+			gone, ok := errors.AsType[*kernel.NoNodeError](sb.connectTarget(j, node, inGroup))
+			if !ok {
+				return
 			}
-			if gone, ok := errors.AsType[*kernel.NoNodeError](err); ok {
-				sb.Loop.Locked(func() { sb.targetGone(t, gone) })
-			}
+			sb.Loop.Locked(func() {
+				// If the node has come back since the request, OnNodeAlive has already been called.
+				if version == sb.nodes.currentVersion() || !sb.nodes.isAlive(node) {
+					sb.targetGone(j, gone, asked)
+				}
+			})
 		})
 	}
 	if searchOf(t).outage.check(t, sb.Shared, sb.peers) {
-		sb.targetGone(t, &kernel.NoNodeError{Node: t.Routing.Targets[0]})
+		sb.runAnywhere(t)
+		sb.expireRefusalsLater(t)
 	}
+}
+
+// connectTarget connects a job to a target. If the target is gone, it returns a *kernel.NoNodeError. It runs without
+// the lock.
+func (sb *Spillback) connectTarget(j *kernel.Job, node id.Node, inGroup bool) error {
+	ctx, cancel := context.WithTimeout(sb.Ctx, peers.DialTimeout)
+	defer cancel()
+	record, err := sb.peers.LiveNode(ctx, node)
+	if err != nil {
+		return err
+	}
+	if record.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING && !inGroup { // See sendsDespiteDrain.
+		return &kernel.NoNodeError{Node: node, Drained: true}
+	}
+	_, err = sb.peers.LinkTo(ctx, j, node)
+	return err
 }
 
 // check limits the wait for targets that are alive but unreachable. The limit is longer than a lease, so a target that
@@ -119,17 +142,85 @@ func unreachedError(t *kernel.Task, why error) *mobulav1.ErrorValue {
 	}
 }
 
-// targetGone handles a template whose target is dead, draining or unreachable. With a soft affinity its tasks may run
-// anywhere, and otherwise they fail.
-func (sb *Spillback) targetGone(t *kernel.Template, gone *kernel.NoNodeError) {
-	affinity := t.Options.GetSchedulingStrategy().GetNodeAffinity()
-	switch {
-	case t.Job.Ended() || affinity == nil: // The bundles of a placement group get another node.
-	case affinity.GetSoft():
-		t.Routing.Anywhere = true
-		sb.reclassify(t)
-	default:
-		t.Routing.NoNode = gone.Refusal(t)
+// affinityTo returns the affinity of a template if it names that node, and otherwise nil.
+func affinityTo(t *kernel.Template, node id.Node) *mobulav1.SchedulingStrategy_NodeAffinity {
+	if a := t.Options.GetSchedulingStrategy().GetNodeAffinity(); string(a.GetNodeId()) == string(node[:]) {
+		return a
+	}
+	return nil
+}
+
+// targetGone handles the answer that a node is unknown, dead or draining. asked is the time of the request. The job's
+// waiting tasks with a soft affinity for the node may then run anywhere, and those with a hard affinity fail. The tasks
+// of a placement group keep waiting, because their bundles get another node.
+func (sb *Spillback) targetGone(j *kernel.Job, gone *kernel.NoNodeError, asked int64) {
+	for _, t := range j.SortedTemplates() {
+		affinity := affinityTo(t, gone.Node)
+		if affinity == nil || j.Ended() || t.Uses == 0 || len(t.Routing.Targets) == 0 || t.Class.Queued() == 0 {
+			continue
+		}
+		peers.EndBackOff(j, gone.Node) // The next task need not wait for its own answer.
+		if searchOf(t).outage.end(); affinity.GetSoft() {
+			sb.runAnywhere(t)
+		} else {
+			sb.failQueued(t, gone.Refusal(t), asked)
+		}
+	}
+}
+
+// failQueued fails the queued tasks of a template that this node cannot run. It leaves out the tasks that were
+// submitted after the time asked, because the error may be out of date for them.
+func (sb *Spillback) failQueued(t *kernel.Template, e *mobulav1.ErrorValue, asked int64) {
+	for _, s := range sb.Sched.TakeBacklog(t.Class, t.Class.Queued(), sb.Loop.Now()) {
+		switch w := kernel.TaskOf(s); {
+		case w.Done() || s.State() != scheduler.Idle:
+		case w.Submitted > asked:
+			sb.tasks.Schedule(w)
+		default:
+			sb.tasks.Fail(w, e)
+		}
+	}
+}
+
+// runAnywhere lets any node run the tasks of a template with a soft affinity, until preferAgain is called.
+func (sb *Spillback) runAnywhere(t *kernel.Template) {
+	t.Routing.Anywhere = true
+	sb.reclassify(t)
+}
+
+// preferAgain reverses runAnywhere.
+func (sb *Spillback) preferAgain(t *kernel.Template) {
+	if t.Routing.Anywhere && t.Uses > 0 && !t.Job.Ended() && !sb.Loop.Closing() {
+		t.Routing.Anywhere = false
+		searchOf(t).outage.end()
 		sb.reclassify(t)
 	}
+}
+
+// OnNodeAlive sends the tasks that have a soft affinity for a node to that node again.
+func (sb *Spillback) OnNodeAlive(node id.Node) {
+	for _, j := range sb.jobs.All() {
+		for _, t := range j.SortedTemplates() {
+			if affinityTo(t, node) != nil {
+				sb.preferAgain(t)
+			}
+		}
+	}
+}
+
+// probePreferred connects to the preferred node of a template whose tasks run anywhere. No task waits for that. If the
+// node is alive but still unreachable, the next expiry of the refusals repeats the attempt.
+func (sb *Spillback) probePreferred(t *kernel.Template) {
+	node := id.Node(t.Options.GetSchedulingStrategy().GetNodeAffinity().GetNodeId())
+	sb.Loop.GoBackground(func() {
+		err := sb.connectTarget(t.Job, node, false)
+		sb.Loop.Locked(func() {
+			switch _, gone := errors.AsType[*kernel.NoNodeError](err); {
+			case err == nil:
+				sb.preferAgain(t)
+			case !gone && t.Uses > 0 && !t.Job.Ended():
+				sb.expireRefusalsLater(t)
+			}
+		})
+	})
 }

@@ -32,6 +32,9 @@ func (ls *Links) BackOff(j *kernel.Job, node id.Node) {
 	avoided.unavailableUntil[node] = ls.Loop.Now() + int64(nodeBackoff)
 }
 
+// EndBackOff reverses BackOff.
+func EndBackOff(j *kernel.Job, node id.Node) { delete(avoidedBy(j).unavailableUntil, node) }
+
 // Avoids reports whether a job does not try to connect to a node for now.
 func Avoids(j *kernel.Job, node id.Node, now int64) bool {
 	return now < avoidedBy(j).unavailableUntil[node]

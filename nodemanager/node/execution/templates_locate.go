@@ -27,9 +27,6 @@ func (tp *TemplateTable) locate(t *kernel.Template, spec *scheduler.Spec) *mobul
 		!slices.Contains(ids, tp.Labels[kernel.NodeIDLabel]) {
 		return UnknownNodes(t, ids)
 	}
-	if t.Routing.NoNode != nil {
-		return t.Routing.NoNode
-	}
 	if label, expression := labels.Unmet(tp.Labels, o.GetLabelSelector()); label != "" &&
 		!labels.MeetsAny(tp.Labels, o.GetFallbackStrategy()) {
 		spec.UnmetConstraint = noLabel(label, expression)
@@ -56,7 +53,7 @@ func (tp *TemplateTable) locate(t *kernel.Template, spec *scheduler.Spec) *mobul
 	return nil
 }
 
-// locateAt handles node affinity. If soft is set, the tasks may run on any node once the wanted node is dead.
+// locateAt handles node affinity. If soft is set, the tasks may run on any node while the wanted node is gone.
 func (tp *TemplateTable) locateAt(
 	t *kernel.Template, spec *scheduler.Spec, wanted id.Node, soft bool,
 ) *mobulav1.ErrorValue {

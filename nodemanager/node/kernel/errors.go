@@ -46,13 +46,13 @@ func (e *NoNodeError) Error() string {
 	return fmt.Sprintf("there is no node %v", e.Node)
 }
 
-// Refusal returns the error for a task that can run only on that node. The error is final, because every node that
-// joins has a new id.
+// Refusal returns the error for a task that can run only on that node. It says nothing about later tasks, because a
+// node that starts again in its directory keeps its id.
 func (e *NoNodeError) Refusal(t *Template) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
 		Kind:      mobulav1.ErrorKind_ERROR_KIND_UNSCHEDULABLE,
 		Function:  t.Name,
-		Message:   fmt.Sprintf("%s can never run: %v", t.Name, e),
+		Message:   fmt.Sprintf("%s cannot run: %v", t.Name, e),
 		Execution: mobulav1.Execution_EXECUTION_NOT_EXECUTED,
 	}
 }

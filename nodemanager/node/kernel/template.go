@@ -114,14 +114,13 @@ func (t *Template) Shrink() {
 
 // Routing says on which nodes the tasks of a template may run.
 type Routing struct {
-	LocalOnly bool                 // the tasks run on this node or not at all
-	FromPeer  bool                 // another node forwards the tasks to this node
-	Undecided bool                 // it is not known yet where the tasks will run
-	Targets   []id.Node            // the other nodes that may run the tasks; empty means any node
-	Anywhere  bool                 // the preferred node is gone or unreachable, so any node may run the tasks
-	NoNode    *mobulav1.ErrorValue // set if the only node that could run the tasks is gone
-	Spread    bool                 // the tasks go to all nodes in turn
-	Classes   []*scheduler.Class   // every class that the template has had
+	LocalOnly bool               // the tasks run on this node or not at all
+	FromPeer  bool               // another node forwards the tasks to this node
+	Undecided bool               // it is not known yet where the tasks will run
+	Targets   []id.Node          // the other nodes that may run the tasks; empty means any node
+	Anywhere  bool               // set while the preferred node cannot run the tasks, so that any node may run them
+	Spread    bool               // the tasks go to all nodes in turn
+	Classes   []*scheduler.Class // every class that the template has had
 
 	StartError    *mobulav1.ErrorValue // set while this node counts as unable to start workers for the tasks
 	GroupSearched bool                 // the control plane has no record of the tasks' placement group
