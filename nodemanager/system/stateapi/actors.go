@@ -116,6 +116,13 @@ func mergeActor(row, other *mobulav1.ActorInfo) {
 		return
 	}
 	row.WaitingCalls += other.GetWaitingCalls()
+	// That peer has seen the latest restart.
+	if r := other.GetRecord(); r.GetCause() != nil && r.GetIncarnation() >= row.GetRecord().GetIncarnation() {
+		row.Record.Cause, row.Record.Incarnation, row.Record.Restarts = r.GetCause(), r.GetIncarnation(), r.GetRestarts()
+		if r.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING {
+			row.Record.Status = r.GetStatus()
+		}
+	}
 	// The actor runs on that peer.
 	if r := other.GetRecord(); len(r.GetWorkerId()) > 0 && r.GetIncarnation() >= row.GetRecord().GetIncarnation() {
 		row.RunningCalls, row.Use = other.GetRunningCalls(), other.GetUse()

@@ -146,6 +146,84 @@ func WaitRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct{}]
 	return stub.Submit0(call)
 }
 
+// AccountHandle refers to an actor of type Account, which lives in a process of the cluster.
+//
+// Account is the same as the class in accounts.py.
+type AccountHandle struct{ mobula.Handle }
+
+// NewAccountRemote creates an actor with NewAccount and returns its handle at once.
+//
+// NewAccount returns an empty account.
+func NewAccountRemote(ctx context.Context, faults string, opts ...mobula.Option) AccountHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewAccount, 1, opts)
+	stub.Arg(call, faults)
+	return AccountHandle{Handle: stub.SubmitActor(call)}
+}
+
+// NewAccountRefs is NewAccountRemote with refs for arguments: the actor is created when all of them are
+// ready. mobula.Val turns a plain value into a ref.
+func NewAccountRefs(ctx context.Context, faults mobula.Ref[string], opts ...mobula.Option) AccountHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewAccount, 1, opts)
+	stub.ArgRef(call, faults)
+	return AccountHandle{Handle: stub.SubmitActor(call)}
+}
+
+// GetAccount returns the handle of the live Account actor with the given name.
+func GetAccount(ctx context.Context, name string, opts ...mobula.Option) (AccountHandle, error) {
+	handle, err := stub.GetActor(ctx, mobulaFuncs.Account, name, opts)
+	return AccountHandle{Handle: handle}, err
+}
+
+// DepositRemote calls Deposit on the actor and returns at once.
+//
+// Deposit returns the new balance.
+func (h AccountHandle) DepositRemote(ctx context.Context, amount int, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Account_Deposit, 1, opts)
+	stub.Arg(call, amount)
+	return stub.Submit1[int](call)
+}
+
+// DepositRefs is DepositRemote with refs for arguments: the call runs when all of them are ready. mobula.Val
+// turns a plain value into a ref.
+func (h AccountHandle) DepositRefs(ctx context.Context, amount mobula.Ref[int], opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Account_Deposit, 1, opts)
+	stub.ArgRef(call, amount)
+	return stub.Submit1[int](call)
+}
+
+// LeaveRemote calls Leave on the actor and returns at once.
+//
+// Leave ends the actor.
+func (h AccountHandle) LeaveRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct{}] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Account_Leave, 0, opts)
+	return stub.Submit0(call)
+}
+
+// PidRemote calls Pid on the actor and returns at once.
+//
+// Pid returns the id of the process.
+func (h AccountHandle) PidRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Account_Pid, 0, opts)
+	return stub.Submit1[int](call)
+}
+
+// QuitRemote calls Quit on the actor and returns at once.
+//
+// Quit changes the balance, and ends the process as a library might.
+func (h AccountHandle) QuitRemote(ctx context.Context, status int, opts ...mobula.Option) mobula.Ref[struct{}] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Account_Quit, 1, opts)
+	stub.Arg(call, status)
+	return stub.Submit0(call)
+}
+
+// QuitRefs is QuitRemote with refs for arguments: the call runs when all of them are ready. mobula.Val turns
+// a plain value into a ref.
+func (h AccountHandle) QuitRefs(ctx context.Context, status mobula.Ref[int], opts ...mobula.Option) mobula.Ref[struct{}] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Account_Quit, 1, opts)
+	stub.ArgRef(call, status)
+	return stub.Submit0(call)
+}
+
 // ClockHandle refers to an actor of type Clock, which lives in a process of the cluster.
 //
 // Clock has an endless stream.
@@ -229,26 +307,35 @@ func (h CounterHandle) AddRefs(ctx context.Context, by mobula.Ref[int], opts ...
 
 // mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
-	Clock       *stub.Class
-	Counter     *stub.Class
-	Add         *stub.Func
-	Count       *stub.Func
-	Die         *stub.Func
-	Double      *stub.Func
-	Echo        *stub.Func
-	Fail        *stub.Func
-	Spin        *stub.Func
-	Ticks       *stub.Func
-	Wait        *stub.Func
-	NewClock    *stub.Func
-	Clock_Ticks *stub.Func
-	NewCounter  *stub.Func
-	Counter_Add *stub.Func
+	Account         *stub.Class
+	Clock           *stub.Class
+	Counter         *stub.Class
+	Add             *stub.Func
+	Count           *stub.Func
+	Die             *stub.Func
+	Double          *stub.Func
+	Echo            *stub.Func
+	Fail            *stub.Func
+	Spin            *stub.Func
+	Ticks           *stub.Func
+	Wait            *stub.Func
+	NewAccount      *stub.Func
+	Account_Deposit *stub.Func
+	Account_Leave   *stub.Func
+	Account_Pid     *stub.Func
+	Account_Quit    *stub.Func
+	NewClock        *stub.Func
+	Clock_Ticks     *stub.Func
+	NewCounter      *stub.Func
+	Counter_Add     *stub.Func
 }
 
 // init registers the package's functions. They are not registered where mobulaFuncs is declared, because a
 // function that calls its own stub would then be part of its own initialisation.
 func init() {
+	mobulaFuncs.Account = stub.Actor(stub.ActorInfo{
+		Name: "github.com/mobula-dev/mobula/tests/languages/tools.Account",
+	})
 	mobulaFuncs.Clock = stub.Actor(stub.ActorInfo{
 		Name: "github.com/mobula-dev/mobula/tests/languages/tools.Clock",
 	})
@@ -390,6 +477,74 @@ func init() {
 			return out.Err()
 		},
 	})
+	mobulaFuncs.NewAccount = stub.Constructor(mobulaFuncs.Account, stub.ConstructorInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.NewAccount",
+		Fingerprint: 0x872ba8220348c650,
+		Params:      []string{"faults"},
+		Types:       []reflect.Type{reflect.TypeFor[func(string)]()},
+		Handler: func(ctx context.Context, in *stub.Args) (any, error) {
+			faults := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return nil, err
+			}
+			return NewAccount(faults)
+		},
+	})
+	mobulaFuncs.Account_Deposit = stub.Method(mobulaFuncs.Account, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Account.Deposit",
+		Fingerprint: 0x4f985006294baa3f,
+		Params:      []string{"amount"},
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func(int) int]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			amount := stub.Next[int](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result := actor.(*Account).Deposit(amount)
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Account_Leave = stub.Method(mobulaFuncs.Account, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Account.Leave",
+		Fingerprint: 0x63ef9f34c0ffa3ad,
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			actor.(*Account).Leave(ctx)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Account_Pid = stub.Method(mobulaFuncs.Account, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Account.Pid",
+		Fingerprint: 0xc56f3ea7af842711,
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func() int]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result := actor.(*Account).Pid()
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Account_Quit = stub.Method(mobulaFuncs.Account, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.Account.Quit",
+		Fingerprint: 0x70d0532052e17f4e,
+		Params:      []string{"status"},
+		Types:       []reflect.Type{reflect.TypeFor[func(int)]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			status := stub.Next[int](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			actor.(*Account).Quit(status)
+			return out.Err()
+		},
+	})
 	mobulaFuncs.NewClock = stub.Constructor(mobulaFuncs.Clock, stub.ConstructorInfo{
 		Name:        "github.com/mobula-dev/mobula/tests/languages/tools.NewClock",
 		Fingerprint: 0x0cbbc16939ae2f81,
@@ -466,6 +621,16 @@ func _() {
 	var _ TicksHasChanged_RunGoGenerate = Ticks
 	type WaitHasChanged_RunGoGenerate func(context.Context) error
 	var _ WaitHasChanged_RunGoGenerate = Wait
+	type NewAccountHasChanged_RunGoGenerate func(string) (*Account, error)
+	var _ NewAccountHasChanged_RunGoGenerate = NewAccount
+	type AccountDepositHasChanged_RunGoGenerate func(*Account, int) int
+	var _ AccountDepositHasChanged_RunGoGenerate = (*Account).Deposit
+	type AccountLeaveHasChanged_RunGoGenerate func(*Account, context.Context)
+	var _ AccountLeaveHasChanged_RunGoGenerate = (*Account).Leave
+	type AccountPidHasChanged_RunGoGenerate func(*Account) int
+	var _ AccountPidHasChanged_RunGoGenerate = (*Account).Pid
+	type AccountQuitHasChanged_RunGoGenerate func(*Account, int)
+	var _ AccountQuitHasChanged_RunGoGenerate = (*Account).Quit
 	type NewClockHasChanged_RunGoGenerate func() *Clock
 	var _ NewClockHasChanged_RunGoGenerate = NewClock
 	type ClockTicksHasChanged_RunGoGenerate func(*Clock, string) iter.Seq[int]
@@ -490,6 +655,12 @@ func init() {
 {"name":"Spin","id":"github.com/mobula-dev/mobula/tests/languages/tools.Spin","doc":"Spin has no context through which it could be stopped.","results":[{"type":{"kind":"KIND_INT","bits":64}}],"options":{"time_limit":"0.02s"}},
 {"name":"Ticks","id":"github.com/mobula-dev/mobula/tests/languages/tools.Ticks","doc":"Ticks yields until it is stopped, and then creates a file.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
 {"name":"Wait","id":"github.com/mobula-dev/mobula/tests/languages/tools.Wait","doc":"Wait waits until it is cancelled."}],"actors":[
+{"name":"Account","id":"github.com/mobula-dev/mobula/tests/languages/tools.Account","doc":"Account is the same as the class in accounts.py.","constructors":[
+{"name":"NewAccount","id":"github.com/mobula-dev/mobula/tests/languages/tools.NewAccount","doc":"NewAccount returns an empty account.","parameters":[{"name":"faults","type":{"kind":"KIND_STRING"}}]}],"methods":[
+{"name":"Deposit","id":"github.com/mobula-dev/mobula/tests/languages/tools.Account.Deposit","doc":"Deposit returns the new balance.","parameters":[{"name":"amount","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Leave","id":"github.com/mobula-dev/mobula/tests/languages/tools.Account.Leave","doc":"Leave ends the actor."},
+{"name":"Pid","id":"github.com/mobula-dev/mobula/tests/languages/tools.Account.Pid","doc":"Pid returns the id of the process.","results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"Quit","id":"github.com/mobula-dev/mobula/tests/languages/tools.Account.Quit","doc":"Quit changes the balance, and ends the process as a library might.","parameters":[{"name":"status","type":{"kind":"KIND_INT","bits":64}}]}]},
 {"name":"Clock","id":"github.com/mobula-dev/mobula/tests/languages/tools.Clock","doc":"Clock has an endless stream.","constructors":[
 {"name":"NewClock","id":"github.com/mobula-dev/mobula/tests/languages/tools.NewClock","doc":"NewClock returns a Clock."}],"methods":[
 {"name":"Ticks","id":"github.com/mobula-dev/mobula/tests/languages/tools.Clock.Ticks","doc":"Ticks is like the function Ticks.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true}]},
