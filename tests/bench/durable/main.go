@@ -1,5 +1,6 @@
 // Command durable is the Go driver of measure.py. Its arguments are the directory of a node, a number of callers and a
-// duration. It prints how many calls per second one durable actor has answered.
+// duration. It prints how many calls per second one durable actor has answered. If its first argument is
+// "carts", it runs visitCarts instead.
 package main
 
 import (
@@ -50,6 +51,9 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
+	if len(args) > 0 && args[0] == "carts" {
+		return visitCarts(ctx, args[1:])
+	}
 	if len(args) != 3 {
 		return errors.New("the arguments are the directory of a node, a number of callers and a duration")
 	}

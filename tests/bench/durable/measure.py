@@ -10,12 +10,13 @@ import os
 import re
 import subprocess
 import tempfile
+import time
 from collections.abc import Generator
 from pathlib import Path
 
 from sample import BUILT, QUICK, ROOT, main, record
 from support.eventually import eventually
-from support.nodes import loopback_host, nodes
+from support.nodes import Node, loopback_host, nodes
 
 ROUNDS = 1 if QUICK else 3
 SECONDS = 1 if QUICK else 2
@@ -101,5 +102,25 @@ def measure(count: str) -> None:
                 record("rate", case, "/s", postgres.rate(MANY_CALLERS, row), column=column)
 
 
+def scale(actors: str, size: str) -> None:
+    """Records how long it takes to create many actors on one node, and to get them back after the loss of that node."""
+    count, case = int(actors) // (100 if QUICK else 1), f"{int(actors):,} actors of {int(size):,} bytes"
+    with nodes(str(ROOT / "bin" / "mobula"), on_disk=True) as group:
+        server = group.start("server", "up", "--listen", loopback_host(), "--store-bytes=2GiB")
+        member = group.start("member", *server.join_arguments(), "--store-bytes=2GiB")
+
+        def visit(node: Node, first: int, end: int, calls: int) -> float:
+            arguments = [node.directory, str(first), str(end), size, str(calls)]
+            return float(subprocess.check_output([BUILT / "durable", "carts", *arguments]))
+
+        record("scale", case, "s", visit(member, 0, count, 1), column="create all")
+        lost = time.perf_counter()
+        member.kill()
+        visit(server, count - 1, count, 2)
+        record("scale", case, "s", time.perf_counter() - lost, column="first answer after the loss")
+        visit(server, 0, count - 1, 2)
+        record("scale", case, "s", time.perf_counter() - lost, column="all answers after the loss")
+
+
 if __name__ == "__main__":
-    main(measure)
+    main(measure, scale)

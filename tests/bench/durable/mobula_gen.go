@@ -16,6 +16,42 @@ import (
 // update it with "go get github.com/mobula-dev/mobula@latest".
 const _ = stub.V3
 
+// CartHandle refers to an actor of type Cart, which lives in a process of the cluster.
+//
+// Cart is one of many small actors that outlive their program.
+type CartHandle struct{ mobula.Handle }
+
+// NewCartRemote creates an actor with NewCart and returns its handle at once.
+//
+// NewCart returns a cart whose state has a size of at least eight bytes.
+func NewCartRemote(ctx context.Context, size int, opts ...mobula.Option) CartHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewCart, 1, opts)
+	stub.Arg(call, size)
+	return CartHandle{Handle: stub.SubmitActor(call)}
+}
+
+// NewCartRefs is NewCartRemote with refs for arguments: the actor is created when all of them are ready.
+// mobula.Val turns a plain value into a ref.
+func NewCartRefs(ctx context.Context, size mobula.Ref[int], opts ...mobula.Option) CartHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewCart, 1, opts)
+	stub.ArgRef(call, size)
+	return CartHandle{Handle: stub.SubmitActor(call)}
+}
+
+// GetCart returns the handle of the live Cart actor with the given name.
+func GetCart(ctx context.Context, name string, opts ...mobula.Option) (CartHandle, error) {
+	handle, err := stub.GetActor(ctx, mobulaFuncs.Cart, name, opts)
+	return CartHandle{Handle: handle}, err
+}
+
+// AddRemote calls Add on the actor and returns at once.
+//
+// Add counts a call, and returns the count.
+func (h CartHandle) AddRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[uint64] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Cart_Add, 0, opts)
+	return stub.Submit1[uint64](call)
+}
+
 // CounterHandle refers to an actor of type Counter, which lives in a process of the cluster.
 //
 // Counter is the state of one row of a table.
@@ -52,7 +88,10 @@ func (h CounterHandle) AddRefs(ctx context.Context, n mobula.Ref[uint64], opts .
 
 // mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
+	Cart        *stub.Class
 	Counter     *stub.Class
+	NewCart     *stub.Func
+	Cart_Add    *stub.Func
 	NewCounter  *stub.Func
 	Counter_Add *stub.Func
 }
@@ -60,9 +99,40 @@ var mobulaFuncs struct {
 // init registers the package's functions. They are not registered where mobulaFuncs is declared, because a
 // function that calls its own stub would then be part of its own initialisation.
 func init() {
+	mobulaFuncs.Cart = stub.Actor(stub.ActorInfo{
+		Name:    "github.com/mobula-dev/mobula/tests/bench/durable.Cart",
+		Options: []mobula.Option{mobula.CPU(0), mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-1), mobula.Detached(), mobula.Durable()},
+	})
 	mobulaFuncs.Counter = stub.Actor(stub.ActorInfo{
 		Name:    "github.com/mobula-dev/mobula/tests/bench/durable.Counter",
 		Options: []mobula.Option{mobula.MaxRestarts(-1), mobula.MaxTaskRetries(-1), mobula.Durable()},
+	})
+	mobulaFuncs.NewCart = stub.Constructor(mobulaFuncs.Cart, stub.ConstructorInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/bench/durable.NewCart",
+		Fingerprint: 0x793d8616ffca39a2,
+		Params:      []string{"size"},
+		Types:       []reflect.Type{reflect.TypeFor[func(int)]()},
+		Handler: func(ctx context.Context, in *stub.Args) (any, error) {
+			size := stub.Next[int](in)
+			if err := in.Err(); err != nil {
+				return nil, err
+			}
+			return NewCart(size), nil
+		},
+	})
+	mobulaFuncs.Cart_Add = stub.Method(mobulaFuncs.Cart, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/bench/durable.Cart.Add",
+		Fingerprint: 0xa74b87528293b61d,
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func() uint64]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result := actor.(*Cart).Add()
+			stub.Set(out, result)
+			return out.Err()
+		},
 	})
 	mobulaFuncs.NewCounter = stub.Constructor(mobulaFuncs.Counter, stub.ConstructorInfo{
 		Name:        "github.com/mobula-dev/mobula/tests/bench/durable.NewCounter",
@@ -94,6 +164,10 @@ func init() {
 
 // The code below does not compile if the source has changed. To update this file, run go generate.
 func _() {
+	type NewCartHasChanged_RunGoGenerate func(int) *Cart
+	var _ NewCartHasChanged_RunGoGenerate = NewCart
+	type CartAddHasChanged_RunGoGenerate func(*Cart) uint64
+	var _ CartAddHasChanged_RunGoGenerate = (*Cart).Add
 	_ = new(Counter)
 	type CounterAddHasChanged_RunGoGenerate func(*Counter, uint64) uint64
 	var _ CounterAddHasChanged_RunGoGenerate = (*Counter).Add
@@ -103,7 +177,10 @@ func _() {
 // callers in other languages.
 func init() {
 	stub.Schema("github.com/mobula-dev/mobula/tests/bench/durable", `
-{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/durable","name":"durable","doc":"Command durable is the Go driver of measure.py. Its arguments are the directory of a node, a number of callers and a\nduration. It prints how many calls per second one durable actor has answered.","actors":[
+{"language":"LANGUAGE_GO","module":"github.com/mobula-dev/mobula/tests/bench/durable","name":"durable","doc":"Command durable is the Go driver of measure.py. Its arguments are the directory of a node, a number of callers and a\nduration. It prints how many calls per second one durable actor has answered. If its first argument is\n\"carts\", it runs visitCarts instead.","actors":[
+{"name":"Cart","id":"github.com/mobula-dev/mobula/tests/bench/durable.Cart","doc":"Cart is one of many small actors that outlive their program.","constructors":[
+{"name":"NewCart","id":"github.com/mobula-dev/mobula/tests/bench/durable.NewCart","doc":"NewCart returns a cart whose state has a size of at least eight bytes.","parameters":[{"name":"size","type":{"kind":"KIND_INT","bits":64}}]}],"methods":[
+{"name":"Add","id":"github.com/mobula-dev/mobula/tests/bench/durable.Cart.Add","doc":"Add counts a call, and returns the count.","results":[{"type":{"kind":"KIND_UINT","bits":64}}]}],"options":{"cpu":"0","durable":"","lifetime":"detached","max_restarts":"-1","max_task_retries":"-1"}},
 {"name":"Counter","id":"github.com/mobula-dev/mobula/tests/bench/durable.Counter","doc":"Counter is the state of one row of a table.","constructors":[
 {"name":"NewCounter","id":"github.com/mobula-dev/mobula/tests/bench/durable.NewCounter"}],"methods":[
 {"name":"Add","id":"github.com/mobula-dev/mobula/tests/bench/durable.Counter.Add","doc":"Add adds to the count, and returns the sum.","parameters":[{"name":"n","type":{"kind":"KIND_UINT","bits":64}}],"results":[{"type":{"kind":"KIND_UINT","bits":64}}]}],"options":{"durable":"","max_restarts":"-1","max_task_retries":"-1"}}]}

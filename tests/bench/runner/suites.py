@@ -198,8 +198,8 @@ SUITES = {
     ),
     "durable": Suite(
         [
-            script("Mobula", f"durable/measure.py measure {n}", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")
-            for n in (1, 3)
+            script("Mobula", f"durable/measure.py {case}", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")
+            for case in ("measure 1", "measure 3", "scale 20000 100", "scale 2000 90000", "scale 200 2000000")
         ],
         build=[go_build("durable"), "make .bin/initdb.built"],
     ),
