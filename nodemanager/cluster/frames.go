@@ -63,13 +63,24 @@ func (c eventPort) onActorGone(s *kernel.Session, m *mobulav1.ActorGone) error {
 func (c eventPort) onVacancy(s *kernel.Session, m *mobulav1.Vacancy) error {
 	switch m.GetDraining() {
 	case mobulav1.Draining_DRAINING_UNSPECIFIED:
-		return c.Forwarding.Spillback.OnCapacityReport(s, m)
+		return c.onCapacityReport(s, m)
 	case mobulav1.Draining_DRAINING_COPIED:
 		return c.Execution.PeerCopies.OnCopied(s, m.GetCopiedObjectIds())
 	default:
 		c.Recovery.Drains.OnNotice(s.Link, m)
 		return nil
 	}
+}
+
+// onCapacityReport handles a peer's capacity report, or its request for one. If the template was refused because the
+// job's program could not be stored, a request makes this node copy the program again.
+func (c eventPort) onCapacityReport(s *kernel.Session, m *mobulav1.Vacancy) error {
+	t := s.Template(m.GetTemplate())
+	again := m.GetAsks() && !m.GetRecall() && t != nil && t.EndRefusal(kernel.PeerAsksAgain)
+	if err := c.Forwarding.Spillback.OnCapacityReport(s, m); err != nil || !again {
+		return err
+	}
+	return c.Peers.Server.OnTemplate(s.Link, t)
 }
 
 // onNotice routes an announcement of a peer. Output and warnings are passed on towards the driver.

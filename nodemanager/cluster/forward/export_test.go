@@ -64,3 +64,5 @@ func HeardAt(l *kernel.Link) int64 { return forwardingOf(l).heardAt }
 func (sb *Spillback) TargetGone(j *kernel.Job, node id.Node, asked int64) {
 	sb.targetGone(j, &kernel.NoNodeError{Node: node}, asked)
 }
+
+func (sb *Spillback) Reroute(t *kernel.Template) { sb.reroute(t) }

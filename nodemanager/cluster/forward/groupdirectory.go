@@ -47,6 +47,7 @@ type GroupDirectory struct {
 	records    map[[16]byte]*mobulav1.GroupRecord
 	nodeLabels map[id.Node]map[string]string // of the live nodes, for the selectors of work in groups
 	searches   int                           // how many templates wait for the record of their group
+	missed     bool                          // a search has found no record, which may still arrive
 	used       bool                          // this node has recorded or removed a group
 }
 
@@ -121,7 +122,7 @@ func (gd *GroupDirectory) learn(record *mobulav1.GroupRecord) {
 	} else if gd.isSelf(record.GetManager()) || slices.ContainsFunc(record.GetHosts(), gd.isHere) {
 		gd.open(group)
 	}
-	if old == nil && gd.searches > 0 {
+	if old == nil && (gd.searches > 0 || gd.missed) {
 		gd.endSearches(group)
 	}
 }

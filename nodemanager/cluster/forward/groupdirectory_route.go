@@ -49,12 +49,13 @@ func (gd *GroupDirectory) search(t *kernel.Template, group [16]byte) (again bool
 		if again = err != nil; !again {
 			t.Routing.EndGroupSearch()
 			gd.spillback.reroute(t)
+			gd.missed = gd.missed || t.Group == nil
 		}
 	})
 	return again
 }
 
-// endSearches routes the tasks that have waited for the first record of a group.
+// endSearches routes the templates that have waited for the first record of a group, or were refused without it.
 func (gd *GroupDirectory) endSearches(group [16]byte) {
 	for _, j := range gd.jobs.All() {
 		for _, t := range j.SortedTemplates() {

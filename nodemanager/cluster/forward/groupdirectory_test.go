@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/nodetest"
 )
@@ -126,6 +128,44 @@ func TestAGroupWithoutARecordIsUnknown(t *testing.T) {
 		if g := d.Groups(&mobulav1.ListPlacementGroups{PlacementGroupId: nodetest.GroupID(1)}); len(g) != 0 {
 			t.Errorf("the group is %v", g)
 		}
+	})
+}
+
+func TestWorkRunsInAGroupWhoseRecordArrivesAfterTheSearchHasEnded(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		here, there := nodetest.OpenTwo(t)
+		d := here.Driver()
+		f := d.Template(nodetest.AFunction, nodetest.InGroup(nodetest.GroupID(1), 0))
+		d.Failure(d.Submit(f), mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT)
+		if _, e := there.Driver().Group(1, nil, 1); e != nil {
+			t.Fatal(e)
+		}
+		time.Sleep(time.Second)
+		runsOn(d, f, there.Worker)
+	})
+}
+
+func TestASelectorInAGroupIsAppliedAgainAfterTheBundleHasMoved(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		here, there := nodetest.OpenTwo(t)
+		d := here.Driver()
+		gid, e := d.Group(1, strictSpread, 1, 1)
+		if e != nil {
+			t.Fatal(e)
+		}
+		time.Sleep(time.Second)
+		f := d.Template(nodetest.AFunction, nodetest.InGroup(gid, 0), nodetest.Options(func(o *mobulav1.Options) {
+			o.LabelSelector = map[string]string{kernel.NodeIDLabel: there.N.Labels[kernel.NodeIDLabel]}
+		}))
+		d.Failure(d.Submit(f), unschedulable)
+		here.Locked(func(n *nodetest.Node) {
+			n.Groups.SetNodes(n.Groups.Get([16]byte(gid)), []id.Node{there.N.ID, here.N.ID})
+			n.Spillback.Reroute(n.Jobs.Get(id.Job(d.Welcome.GetJobId())).Driver.Template(f))
+		})
+		d.Submit(f)
+		d.Silence() // The task waits until its node has the bundle.
 	})
 }
 

@@ -16,7 +16,7 @@ func (sb *Spillback) reclassify(t *kernel.Template) {
 		return
 	}
 	old := t.Class
-	if e := sb.templates.ClassifyAgain(t); e != nil {
+	if e := sb.templates.ClassifyAgain(t); e != nil && old != nil {
 		for _, w := range sb.jobs.Unfinished(t.Job, func(c *scheduler.Class) bool { return c == old }) {
 			if w.Executor() == nil {
 				sb.tasks.Fail(w, e)
@@ -37,6 +37,7 @@ func (sb *Spillback) reclassify(t *kernel.Template) {
 // reroute is reclassify for a template whose placement group has changed. The tasks that wait here or on peers then
 // move at once.
 func (sb *Spillback) reroute(t *kernel.Template) {
+	t.EndRefusal(kernel.GroupChanges)
 	sb.reclassify(t)
 	if !t.Routing.FromPeer {
 		sb.forwardNext(t)

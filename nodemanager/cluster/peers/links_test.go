@@ -184,6 +184,32 @@ func TestOnlyTheTasksFailIfAProgramThatIsCopiedLateCannotBeStored(t *testing.T) 
 	})
 }
 
+func TestAProgramThatCouldNotBeStoredIsCopiedAgainForLaterTasks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		here, there := nodetest.OpenBoth(t)
+		d := here.DriverOf("the program")
+		var j *kernel.Job
+		here.Locked(func(n *nodetest.Node) { j = n.Jobs.Get(id.Job(d.Welcome.GetJobId())) })
+		if _, err := here.N.Peers.LinkForCalls(t.Context(), j, there.N.ID, new(string)); err != nil {
+			t.Fatal(err)
+		}
+		var hash []byte
+		there.Locked(func(n *nodetest.Node) {
+			absent := n.Jobs.Get(j.ID).Code.Absent
+			hash, absent.Hash = absent.Hash, make([]byte, 32) // No copy has that hash, so none is stored.
+		})
+		f := d.Template(nodetest.AFunction, nodetest.Only("far"))
+		for range 2 {
+			d.Failure(d.Submit(f), mobulav1.ErrorKind_ERROR_KIND_WORKER_START)
+		}
+
+		there.Locked(func(n *nodetest.Node) { n.Jobs.Get(j.ID).Code.Absent.Hash = hash })
+		c := d.Submit(f)
+		d.ExpectCallRuns(c, there.Worker())
+	})
+}
+
 func TestAnUnreachablePeerIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

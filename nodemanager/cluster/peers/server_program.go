@@ -48,7 +48,7 @@ func (sv *Server) OnTemplate(l *kernel.Link, t *kernel.Template) (err error) {
 }
 
 // copyProgram copies a program from the peer of a link. If this node cannot store the program, only the template's work
-// fails. The caller must not hold the lock.
+// fails, and the node tries again when the peer next asks for capacity. The caller must not hold the lock.
 func (sv *Server) copyProgram(l *kernel.Link, t *kernel.Template, hash []byte) error {
 	j := l.Job
 	executable, err := sv.fetchProgram(l,
@@ -58,7 +58,9 @@ func (sv *Server) copyProgram(l *kernel.Link, t *kernel.Template, hash []byte) e
 		if r, ok := errors.AsType[*kernel.RefusalError](err); ok &&
 			r.Value.GetKind() == mobulav1.ErrorKind_ERROR_KIND_WORKER_START {
 			r.Value.Execution, err = mobulav1.Execution_EXECUTION_NOT_EXECUTED, nil
-			t.Refuse(r.Value)
+			if t.Refused == nil {
+				t.RefuseUntil(kernel.PeerAsksAgain, r.Value)
+			}
 		}
 	})
 	return err

@@ -23,7 +23,7 @@ import (
 //     unfinished task, by a living actor or by retained lineage. So a program may define new functions and classes
 //     without end.
 //   - An option that cannot be honoured never closes the session. It sets kernel.Template.Refused, and every call fails
-//     with that error.
+//     with that error. If the cause can pass, the refusal names the event that ends it.
 type TemplateTable struct {
 	*kernel.Shared
 	overflow  *objects.Overflow
@@ -187,10 +187,10 @@ func (tp *TemplateTable) Intern(
 		t.Refuse(refusedRuntimeEnv(t, err))
 	} else if reason := r.NotForNode(); reason != "" && t.Language == mobulav1.Language_LANGUAGE_TYPESCRIPT {
 		t.Refuse(refusedRuntimeEnv(t, errors.New(reason)))
-	} else if e := tp.classify(t, j); e != nil {
-		t.Refuse(e)
 	} else if e := tp.holdCode(s, t); e != nil {
 		t.Refuse(e)
+	} else if e := tp.classify(t, j); e != nil {
+		refuseClass(t, e)
 	}
 	t.Lifecycle = lifecycleSpec(t, &tp.Limits)
 	j.Templates.ByKey[t.Key], j.Templates.ByNumber[t.Number] = t, t

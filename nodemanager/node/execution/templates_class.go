@@ -102,11 +102,21 @@ func (tp *TemplateTable) classify(t *kernel.Template, j *kernel.Job) *mobulav1.E
 func (tp *TemplateTable) ClassifyAgain(t *kernel.Template) *mobulav1.ErrorValue {
 	t.Routing.ClearTargets()
 	if e := tp.classify(t, t.Job); e != nil {
-		t.Refuse(e)
+		refuseClass(t, e)
 		return e
 	}
 	t.Lifecycle.Queue = t.Class
 	return nil
+}
+
+// refuseClass refuses a template with the error of classify. In a placement group, that error may depend on where the
+// bundles are, and on whether the group's record has arrived.
+func refuseClass(t *kernel.Template, e *mobulav1.ErrorValue) {
+	if t.GroupID() != nil {
+		t.RefuseUntil(kernel.GroupChanges, e)
+	} else {
+		t.Refuse(e)
+	}
 }
 
 // lifecycleSpec returns what the lifecycle machine needs to know about a template. All other fields of the template

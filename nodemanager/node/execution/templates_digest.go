@@ -28,7 +28,7 @@ type neededDigest struct {
 func needDigest(s *kernel.Session, t *kernel.Template) *neededDigest {
 	j, m := t.Job, t.Frame
 	if t.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || checksCodeItself(s) ||
-		t.Refused != nil || t.Code != nil || m.GetCodeDigest() != "" ||
+		t.RefusedForGood() || t.Code != nil || m.GetCodeDigest() != "" ||
 		!t.Options.GetGetIfExists() && t.Options.GetLifetime() != mobulav1.Lifetime_LIFETIME_DETACHED {
 		return nil
 	}

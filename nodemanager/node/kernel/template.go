@@ -46,6 +46,8 @@ type Template struct {
 	Returns uint32
 	Retries int32
 	Refused *mobulav1.ErrorValue // set if the options cannot be honoured; every call then fails with this error
+	// RefusedUntil is the event after which Refused is out of date.
+	RefusedUntil RefusalEnd
 
 	Class     *scheduler.Class // the scheduler's queue for its tasks; nil for a method
 	Group     *Group           // the placement group in which its tasks run, or nil
@@ -92,8 +94,38 @@ func FirstRetryDelay(o *mobulav1.Options) int64 {
 	return o.GetRetryDelayNs()
 }
 
-// Refuse makes later submissions fail with e.
-func (t *Template) Refuse(e *mobulav1.ErrorValue) { t.Refused = e }
+// RefusalEnd is an event that may remove the cause of a template's refusal.
+type RefusalEnd uint8
+
+const (
+	// NeverEnds means that the refusal is final.
+	NeverEnds RefusalEnd = iota
+	// GroupChanges means that the template's placement group gets its first record, or that its bundles move.
+	GroupChanges
+	// PeerAsksAgain means that the peer which has sent the template has new tasks of it.
+	PeerAsksAgain
+)
+
+// Refuse makes all later submissions fail with e. The cause of e must be one that cannot pass.
+func (t *Template) Refuse(e *mobulav1.ErrorValue) { t.RefuseUntil(NeverEnds, e) }
+
+// RefuseUntil makes submissions fail with e until EndRefusal is called for that event.
+func (t *Template) RefuseUntil(event RefusalEnd, e *mobulav1.ErrorValue) {
+	t.Refused, t.RefusedUntil = e, event
+}
+
+// RefusedForGood reports whether no task of the template will ever run.
+func (t *Template) RefusedForGood() bool { return t.Refused != nil && t.RefusedUntil == NeverEnds }
+
+// EndRefusal drops a refusal that lasts until an event, and reports whether there was one. The caller must then check
+// its cause again.
+func (t *Template) EndRefusal(event RefusalEnd) bool {
+	if t.RefusedUntil != event {
+		return false
+	}
+	t.Refused, t.RefusedUntil = nil, NeverEnds
+	return true
+}
 
 // CountIn makes the template's tasks count towards the progress of a function.
 func (t *Template) CountIn(f *activity.Function) { t.Progress = f }
