@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ type FakeMemory struct {
 	mu     sync.Mutex // guards the fields below
 	used   uint64
 	bytes  uint64
+	byPID  map[int]uint64 // overrides bytes
 	Checks chan struct{}
 }
 
@@ -36,7 +38,7 @@ func (m *FakeMemory) Groups(pids []int) map[int]uint64 {
 	defer m.mu.Unlock()
 	out := make(map[int]uint64)
 	for _, pid := range pids {
-		out[pid] = m.bytes
+		out[pid] = cmp.Or(m.byPID[pid], m.bytes)
 	}
 	return out
 }
@@ -46,6 +48,16 @@ func (m *FakeMemory) Set(used uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.used = used
+}
+
+// SetWorker sets how many bytes one worker uses.
+func (m *FakeMemory) SetWorker(worker *Peer, bytes uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.byPID == nil {
+		m.byPID = make(map[int]uint64)
+	}
+	m.byPID[worker.Process.PID()] = bytes
 }
 
 // OpenWithFakeMemory opens a node whose memory use the test sets.

@@ -81,7 +81,7 @@ func describe(w *kernel.Worker, tasks []*kernel.Task) *victim.Worker {
 	}
 	var names []string
 	for _, a := range w.Actors() {
-		m.Retriable = m.Retriable && a.MayRestart()
+		m.Actor, m.Retriable = true, m.Retriable && a.MayRestart()
 		m.Essential = m.Essential || victim.IsEssential(kernel.ActorOf(a).Template.Frame.GetClass())
 		names = append(names, kernel.ActorOf(a).Template.Name)
 	}
@@ -95,7 +95,7 @@ func describe(w *kernel.Worker, tasks []*kernel.Task) *victim.Worker {
 		case t.Target() == nil:
 			m.Retriable = m.Retriable && t.MayRunAgain()
 		case t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
-			m.Retriable = m.Retriable && t.Actor().MayRestart()
+			m.Actor, m.Retriable = true, m.Retriable && t.Actor().MayRestart()
 		}
 	}
 	if len(names) > namesMax {

@@ -118,6 +118,46 @@ func TestAnActorDiesForLackOfMemory(t *testing.T) {
 	})
 }
 
+func TestAnActorWithinItsRequestIsKilledOnlyOnceBesideALeak(t *testing.T) {
+	t.Parallel()
+	for name, constructed := range map[string]bool{"in its constructor": false, "after its restart": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				m := &nodetest.FakeMemory{}
+				w := nodetest.Open(t, func(c *kernel.Config) {
+					c.Memory, c.Resources.Memory = oom.Config{Interval: time.Millisecond, Source: m}, 100<<30
+				})
+				d, leak := w.PythonDriver()
+				leaking := d.Submit(d.Template(nodetest.AnActor, nodetest.InPython))
+				d.ExpectCallRuns(leaking, leak)
+				innocent := d.Submit(d.Template(nodetest.AnActor, nodetest.InPython, nodetest.Restarts(-1),
+					nodetest.Options(func(o *mobulav1.Options) { o.Memory = new(int64(20 << 30)) })))
+				host := w.PythonWorker()
+				d.ExpectCallRuns(innocent, host)
+				m.SetWorker(leak, 30<<30)
+				m.SetWorker(host, 10<<30)
+				m.Set(96 << 30)
+				host.Order()
+				m.Set(86 << 30)
+
+				host = w.PythonWorker()
+				if constructor := host.Execute(); constructed {
+					host.Done(constructor, "restarted")
+				}
+				m.SetWorker(host, 10<<30)
+				m.Set(96 << 30)
+				if cause := leak.Order(); cause != string(workerpool.CauseMemory) {
+					t.Errorf("the leak is killed because %s", cause)
+				}
+				m.Set(66 << 30)
+				time.Sleep(time.Second)
+				host.Silence()
+			})
+		})
+	}
+}
+
 func TestAnIdleWorkerIsKilledInsteadOfAnActor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

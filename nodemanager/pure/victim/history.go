@@ -5,12 +5,26 @@ import "github.com/mobula-dev/mobula/internal/id"
 // forgetAfterNs is the time without a kill after which a shortage counts as a new one.
 const forgetAfterNs = 10 * 60e9
 
-// Spared describes the recent kills of much smaller workers that a worker has survived.
+// Spared describes the recent kills that a worker has survived. A kill may count in several fields.
 type Spared struct {
+	// Small counts the kills of much smaller workers, WithinRequest those of workers within their request, and Actors
+	// those of actors.
+	Small, WithinRequest, Actors Tally
+}
+
+// Tally counts the kills of one kind that a worker has survived.
+type Tally struct {
 	// Kills is their number.
 	Kills int
 	// Bytes is the worker's memory at the first of them.
 	Bytes uint64
+}
+
+// add counts a kill that has spared w.
+func (t *Tally) add(w *Worker) {
+	if t.Kills++; t.Kills == 1 {
+		t.Bytes = w.Bytes
+	}
 }
 
 // History remembers which workers the recent kills have spared. Its zero value is empty.
@@ -37,12 +51,14 @@ func (h *History) Killed(victim *Worker, workers []*Worker, now int64) {
 			continue
 		}
 		r := w.Spared
-		if r.Kills == 0 {
-			r.Bytes = w.Bytes
-		}
-		// The worker was not to blame if the victim was not small beside it.
 		if w.Bytes >= victim.Bytes*smallFactor {
-			r.Kills++
+			r.Small.add(w)
+		}
+		if victim.isWithinRequest() {
+			r.WithinRequest.add(w)
+		}
+		if victim.Actor {
+			r.Actors.add(w)
 		}
 		h.spared[w.ID] = r
 	}

@@ -2,11 +2,13 @@
 //
 // The rules are, in this order:
 //  1. Idle workers are killed, because that loses no work. If they free enough, nothing else is killed.
-//  2. Retriable work is killed if that can end the shortage.
+//  2. Retriable work is killed if that can end the shortage. Work above its request goes first.
 //  3. Otherwise the worker that most exceeds its request is killed.
 //  4. The controllers and proxies of libraries are killed only if there is no other worker.
 //  5. If an earlier kill has spared a much larger worker in vain, that worker is killed instead. This rule overrides
 //     rules 2 to 4, so that small workers are not killed again and again beside a large one.
+//  6. If an earlier kill of an actor, or of work within its request, has spared a worker above its request in vain,
+//     that worker is killed instead, whatever its size. This rule overrides rules 2 to 4 too. See replaces.
 package victim
 
 import (
@@ -23,8 +25,12 @@ const (
 	smallFactor = 8
 	// A worker has grown if it has gained 1 %, and at least growthMin.
 	growthDivisor, growthMin = 100, 16 << 20
+	// leakMin is the least growth that tells a leak from the other workers above their request.
+	leakMin = 1 << 20
 	// sparedMax is how many kills may spare a large worker if they cannot end the shortage.
 	sparedMax = 3
+	// actorKillsMax is how many kills of actors may spare a worker that grows and exceeds its request by more.
+	actorKillsMax = 2
 )
 
 // Shortage describes the memory of a node that is above its threshold, in bytes.
@@ -55,6 +61,8 @@ type Worker struct {
 	Started int64
 	// Idle is true if the worker has no task and no actor.
 	Idle bool
+	// Actor is true if the worker hosts an actor, or runs a constructor.
+	Actor bool
 	// Retriable is true if all of the worker's tasks can be retried and all of its actors can be restarted.
 	Retriable bool
 	// Essential is true if the worker hosts a controller or a proxy of a library; see IsEssential.
@@ -69,9 +77,29 @@ type Worker struct {
 // excess returns by how many bytes the worker exceeds its request. It is negative for a worker below its request.
 func (w *Worker) excess() int64 { return int64(w.Bytes) - int64(w.Requested) }
 
-// hasGrown reports whether the worker has grown since a kill first spared it.
-func (w *Worker) hasGrown() bool {
-	return w.Spared.Kills > 0 && w.Bytes >= w.Spared.Bytes+max(w.Spared.Bytes/growthDivisor, growthMin)
+// isWithinRequest reports whether the worker's work has requested memory, and uses no more than that.
+func (w *Worker) isWithinRequest() bool { return w.Requested > 0 && w.excess() <= 0 }
+
+// hasGrown reports whether the worker has grown since the first kill of a tally.
+func (w *Worker) hasGrown(t Tally) bool {
+	return t.Kills > 0 && w.Bytes >= t.Bytes+max(t.Bytes/growthDivisor, growthMin)
+}
+
+// replaces reports whether rule 6 kills the worker instead of the chosen one.
+//
+// A killed task may still finish later, so it is protected only by its request, and only from a worker that grows. A
+// restarted actor needs its memory again, so a second kill would help as little as the first. If the actor is within
+// its request, the worker need not have grown, because a slow leak gains almost nothing during one restart.
+func (w *Worker) replaces(chosen *Worker, need uint64) bool {
+	within, actors := w.Spared.WithinRequest, w.Spared.Actors
+	switch {
+	case w.excess() <= max(0, chosen.excess()) || w.excess() < int64(min(need, chosen.Bytes)):
+		return false
+	case chosen.isWithinRequest():
+		return w.hasGrown(within) || chosen.Actor && !w.Essential && within.Kills > 0 && actors.Kills > 0
+	default:
+		return chosen.Actor && actors.Kills >= actorKillsMax && w.hasGrown(actors)
+	}
 }
 
 // Choose returns the busy worker to kill, or nil if killing the idle workers is enough or no worker is busy. The caller
@@ -93,17 +121,38 @@ func Choose(s Shortage, workers []*Worker) *Worker {
 		return w.Retriable && (w.Bytes >= need || w.Bytes*smallFactor > largest)
 	})
 	chosen := best(ordinary, (*Worker).excess)
-	if sum(retriable) >= need {
+	if above := filter(retriable, func(w *Worker) bool { return !w.isWithinRequest() }); sum(above) >= need {
+		chosen = leastLoss(above)
+	} else if sum(retriable) >= need {
 		chosen = leastLoss(retriable)
 	}
 	culprits := filter(busy, func(w *Worker) bool {
 		return w.Bytes >= chosen.Bytes*smallFactor &&
-			(w.hasGrown() && w.excess() > 0 || w.Spared.Kills >= sparedMax && chosen.Bytes < need)
+			(w.hasGrown(w.Spared.Small) && w.excess() > 0 || w.Spared.Small.Kills >= sparedMax && chosen.Bytes < need)
 	})
 	if len(culprits) > 0 {
 		return best(culprits, size)
 	}
+	if culprits = filter(busy, func(w *Worker) bool { return w.replaces(chosen, need) }); len(culprits) > 0 {
+		return likeliestLeak(culprits)
+	}
 	return chosen
+}
+
+// likeliestLeak returns the worker that has grown the most since it was first spared. If none has gained leakMin, it
+// returns the worker that most exceeds its request.
+func likeliestLeak(workers []*Worker) *Worker {
+	growth := func(w *Worker) int64 {
+		first := w.Spared.WithinRequest
+		if w.Spared.Actors.Kills > first.Kills {
+			first = w.Spared.Actors
+		}
+		return size(w) - int64(first.Bytes)
+	}
+	if w := best(workers, growth); growth(w) >= leakMin {
+		return w
+	}
+	return best(workers, (*Worker).excess)
 }
 
 // leastLoss chooses among retriable workers. It takes the job whose workers use the most memory, and in that job the

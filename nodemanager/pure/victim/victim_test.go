@@ -16,6 +16,10 @@ func shortOf(need uint64) Shortage {
 	return Shortage{Used: 32*gib + need - 64*gib/100, Total: 64 * gib, Threshold: 0.5}
 }
 
+func sparedBySmall(kills int, bytes uint64) Spared {
+	return Spared{Small: Tally{Kills: kills, Bytes: bytes}}
+}
+
 func TestTheRulesChooseTheRightVictim(t *testing.T) {
 	t.Parallel()
 	type list = []*Worker
@@ -43,18 +47,22 @@ func TestTheRulesChooseTheRightVictim(t *testing.T) {
 		{"not a newer task that is much smaller", list{task(1, 10*gib, 1), task(1, 2*gib, 9)}, 0},
 		{"a newer task that is half as large", list{task(1, 10*gib, 1), task(1, 5*gib, 9)}, 1},
 		{"the larger of tasks that started together", list{task(1, 6*gib, 1), task(1, 10*gib, 1)}, 1},
+		{
+			"retriable work above its request before newer work within it",
+			list{{Bytes: 2 * gib, Requested: 3 * gib, Started: 9, Retriable: true}, task(0, 3*gib, 1)}, 1,
+		},
 		{"some worker, if no sizes are known", list{task(1, 0, 1), task(2, 0, 2)}, 0},
 		{
 			"a large worker that has grown since it was spared",
-			list{task(1, 2*gib, 1), {Bytes: 20 * gib, Spared: Spared{Kills: 1, Bytes: 19 * gib}}}, 1,
+			list{task(1, 2*gib, 1), {Bytes: 20 * gib, Spared: sparedBySmall(1, 19*gib)}}, 1,
 		},
 		{
 			"not a large worker that has stayed as it was",
-			list{task(1, 2*gib, 1), {Bytes: 20 * gib, Spared: Spared{Kills: 9, Bytes: 20 * gib}}}, 0,
+			list{task(1, 2*gib, 1), {Bytes: 20 * gib, Spared: sparedBySmall(9, 20*gib)}}, 0,
 		},
 		{
 			"not a large worker that grows within its request",
-			list{task(1, 2*gib, 1), {Bytes: 20 * gib, Requested: 24 * gib, Spared: Spared{Kills: 1, Bytes: gib}}}, 0,
+			list{task(1, 2*gib, 1), {Bytes: 20 * gib, Requested: 24 * gib, Spared: sparedBySmall(1, gib)}}, 0,
 		},
 	} {
 		if got := slices.Index(c.workers, Choose(shortOf(gib), c.workers)); got != c.want {
@@ -184,6 +192,71 @@ func TestALargeWorkerIsSparedOnlyThreeTimesByKillsThatFreeTooLittle(t *testing.T
 	}
 	if h.Recall(workers, forgetAfterNs); Choose(shortOf(gib), workers) != small {
 		t.Error("the kills of an earlier shortage still count")
+	}
+}
+
+// killsBeside returns how many other workers are killed before the neighbour, or 10 if there is no end to it. Each of
+// them comes back as a new worker, and the neighbour grows meanwhile.
+func killsBeside(neighbour *Worker, growth uint64, others ...*Worker) int {
+	neighbour.ID = id.Worker{0, 0, 1}
+	for i, w := range others {
+		w.ID = id.Worker{0, byte(i)}
+	}
+	workers := append(slices.Clone(others), neighbour)
+	var h History
+	for kills := range 10 {
+		h.Recall(workers, int64(kills))
+		v := Choose(shortOf(gib), workers)
+		if v == neighbour {
+			return kills
+		}
+		h.Killed(v, workers, int64(kills))
+		v.ID[0]++
+		neighbour.Bytes += growth
+	}
+	return 10
+}
+
+func TestKillsThatHaveNotHelpedAreNotRepeatedBesideALeak(t *testing.T) {
+	t.Parallel()
+	actor := Worker{Bytes: 2 * gib, Requested: 4 * gib, Retriable: true, Actor: true}
+	task := Worker{Bytes: 2 * gib, Requested: 4 * gib, Retriable: true}
+	plainActor := Worker{Bytes: 2 * gib, Retriable: true, Actor: true}
+	plainTask := Worker{Bytes: 2 * gib, Retriable: true}
+	above := Worker{Bytes: 6 * gib}
+	const never = 10
+	for _, c := range []struct {
+		name              string
+		killed, neighbour Worker
+		growth            uint64
+		want              int
+	}{
+		{"an actor within its request beside a leak", actor, above, 100 * mib, 1},
+		{"beside a leak that is too slow to be seen", actor, above, 0, 1},
+		{"beside a leak that is smaller than the actor", actor, Worker{Bytes: 1500 * mib}, mib, 1},
+		{"beside a leak that can restart", actor, Worker{Bytes: 3 * gib, Retriable: true}, mib, 0},
+		{"beside a controller that leaks", actor, Worker{Bytes: 6 * gib, Essential: true}, 100 * mib, 1},
+		{"beside a controller that stays as it is", actor, Worker{Bytes: 6 * gib, Essential: true}, 0, never},
+		{"beside a worker that would free too little", actor, Worker{Bytes: 100 * mib}, 20 * mib, never},
+		{"beside a worker within its request", actor, Worker{Bytes: 6 * gib, Requested: 8 * gib}, 100 * mib, never},
+		{"tasks within their request beside a leak", task, above, 100 * mib, 1},
+		{"such tasks beside a worker that stays as it is", task, above, 0, never},
+		{"an actor without a request beside a leak", plainActor, above, 100 * mib, 2},
+		{"such an actor beside a worker that stays as it is", plainActor, above, 0, never},
+		{"such an actor beside a smaller worker that grows", plainActor, Worker{Bytes: gib}, 50 * mib, never},
+		{"tasks without a request beside a worker that grows", plainTask, above, 100 * mib, never},
+	} {
+		if got := killsBeside(&c.neighbour, c.growth, &c.killed); got != c.want {
+			t.Errorf("%s: %d kills come before that of the neighbour, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestASlowLeakIsKilledRatherThanALargerWorkerThatStaysAsItIs(t *testing.T) {
+	t.Parallel()
+	actor := &Worker{Bytes: 2 * gib, Requested: 4 * gib, Retriable: true, Actor: true}
+	if got := killsBeside(&Worker{Bytes: 3 * gib}, 5*mib, actor, &Worker{Bytes: 9 * gib}); got != 1 {
+		t.Errorf("%d kills come before that of the leak", got)
 	}
 }
 
