@@ -159,7 +159,7 @@ func (sb *Spillback) targetGone(j *kernel.Job, gone *kernel.NoNodeError, asked i
 		if affinity == nil || j.Ended() || t.Uses == 0 || len(t.Routing.Targets) == 0 || t.Class.Queued() == 0 {
 			continue
 		}
-		peers.EndBackOff(j, gone.Node) // The next task need not wait for its own answer.
+		sb.peers.EndBackOff(j, gone.Node) // The next task need not wait for its own answer.
 		if searchOf(t).outage.end(); affinity.GetSoft() {
 			sb.runAnywhere(t)
 		} else {

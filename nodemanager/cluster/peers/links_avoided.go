@@ -33,7 +33,7 @@ func (ls *Links) BackOff(j *kernel.Job, node id.Node) {
 }
 
 // EndBackOff reverses BackOff.
-func EndBackOff(j *kernel.Job, node id.Node) { delete(avoidedBy(j).unavailableUntil, node) }
+func (*Links) EndBackOff(j *kernel.Job, node id.Node) { delete(avoidedBy(j).unavailableUntil, node) }
 
 // Avoids reports whether a job does not try to connect to a node for now.
 func Avoids(j *kernel.Job, node id.Node, now int64) bool {
