@@ -24,6 +24,7 @@ type world struct {
 	now       int64
 	tasks     []*submission
 	actors    []*instance
+	started   []int // the numbers of the actors, in the order in which their incarnations have started
 	processes []*process
 	timers    []timer
 	numbers   uint64
@@ -325,7 +326,9 @@ func (w *world) applyLifecycleEffect(e Effect) {
 	case Grant:
 		p := processOf(e.Executor.Record)
 		p.inbox = append(p.inbox, func() { p.may = e.Count })
-	case Retire, RestartRemotely, ActorStarted, ActorCrashed, ActorDied, Retry, Reroute, AnnounceRetry:
+	case ActorStarted:
+		w.started = append(w.started, record[*instance](e.Actor.Record).number)
+	case Retire, RestartRemotely, ActorCrashed, ActorDied, Retry, Reroute, AnnounceRetry:
 	}
 }
 
