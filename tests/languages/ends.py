@@ -171,13 +171,13 @@ def test_a_reboot_under_a_hard_affinity(bank, owner):
     bank.check_kept()
 
 
-@pytest.mark.parametrize("loses_owner", [False, True])
-def test_the_removal_of_the_placement_group(bank, loses_owner):
-    bank.connect(bank.first if loses_owner else bank.server)
+@pytest.mark.parametrize(("owner", "loses_node"), [("server", False), ("server", True), ("first", True)])
+def test_the_removal_of_the_placement_group(bank, owner, loses_node):
+    bank.connect(getattr(bank, owner))
     group, options = in_group()
     bank.open(**options)
     remove_placement_group(group)
-    if loses_owner:
+    if loses_node:
         bank.await_cause("placement group")
         bank.connect(bank.server)
         bank.first.kill()

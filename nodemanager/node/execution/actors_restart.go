@@ -22,19 +22,16 @@ func (at *ActorTable) Restart(a *kernel.Actor, pause time.Duration) {
 	}
 	a.NoteAway(id.Node{})
 	t := at.tasks.newRestart(a)
-	if a.BeginRestart(&t.Task); pause == 0 {
+	switch a.BeginRestart(&t.Task); {
+	case pause > 0:
+		at.announcePause(a)
+		t.Await()
+		t.StartTimer(pause, func() { at.Loop.Locked(func() { at.endPause(a, t) }) })
+	case t.Template.Refused != nil && a.MustNotEnd(at.Shared): // The cause has come while another node ran the actor.
+		at.Lifecycle.Fail(&t.Task, t.Template.Refused, at.Loop.Now())
+	default:
 		at.Lifecycle.ScheduleRestart(&a.Actor, at.Loop.Now())
-		return
 	}
-	at.announcePause(a)
-	t.Await()
-	t.StartTimer(pause, func() {
-		at.Loop.Locked(func() {
-			if !at.Loop.Closing() && !t.Done() {
-				at.endPause(a, t)
-			}
-		})
-	})
 }
 
 // announcePause tells the driver why an actor does not restart at once. The owner of an actor whose restart has failed
@@ -52,6 +49,9 @@ func (at *ActorTable) announcePause(a *kernel.Actor) {
 
 // endPause schedules the constructor t. After a failed restart, it first checks what a new actor would need.
 func (at *ActorTable) endPause(a *kernel.Actor, t *kernel.Task) {
+	if at.Loop.Closing() || t.Done() {
+		return
+	}
 	at.Lifecycle.ArgResolved(&t.Task, false, at.Loop.Now())
 	if a.RestartFails() {
 		if e := at.tasks.prepareAgain(t); e != nil {
