@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -113,6 +114,46 @@ func TestARestoreSaysThatTheProgramIsMissingAndContinuesOnceItIsCopied(t *testin
 	}
 }
 
+func TestAServerKeepsWorkingAfterTheActorHasMovedToAnotherPackage(t *testing.T) {
+	long.Test(t, "it builds two releases")
+	t.Parallel()
+	old, moved, m := build(t, "1"), build(t, "2", "-overlay", movedStubs(t)), startMachines(t, 1)[0]
+	m.deploy(old)
+	m.serve(old)
+	wait.Until(t, "the first transfer", func() bool { return transfers("http://" + m.address) })
+	said, err := exec.CommandContext(t.Context(), moved, "-address", m.Dir, "deploy").CombinedOutput()
+	if !strings.Contains(string(said), "Release 2 has 2 accounts") {
+		t.Fatalf("deploy: %v\n%s", err, said)
+	}
+	if !transfers("http://" + m.address) {
+		t.Error("the running server of the old release cannot call the actor")
+	}
+	later := &machine{m.Node, t, net.JoinHostPort(m.Host, "8001")}
+	later.serve(old)
+	wait.Until(t, "a transfer by a new server of the old release", func() bool {
+		return transfers("http://" + later.address)
+	})
+}
+
+// movedStubs returns the path of an overlay in which the generated code registers the actor in another package.
+func movedStubs(t *testing.T) string {
+	t.Helper()
+	stubs, err := os.ReadFile("mobula_gen.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	moved := regexp.MustCompile(`"[\w./-]+\.(\w*Ledger)`).ReplaceAll(stubs, []byte(`"example.com/accounts.$1`))
+	if bytes.Equal(moved, stubs) {
+		t.Fatal("the generated code does not name the actor")
+	}
+	file, overlay := filepath.Join(t.TempDir(), "stubs.go"), filepath.Join(t.TempDir(), "overlay.json")
+	if err := errors.Join(os.WriteFile(file, moved, 0o600),
+		os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {"mobula_gen.go": %q}}`, file), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return overlay
+}
+
 // transfers reports whether a server makes a transfer from the bank.
 func transfers(server string) bool {
 	body := strings.NewReader(`{"from": "bank", "to": "ann", "amount": 5}`)
@@ -121,10 +162,11 @@ func transfers(server string) bool {
 }
 
 // build returns the path of a release.
-func build(t *testing.T, release string) string {
+func build(t *testing.T, release string, flags ...string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "ledger")
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-ldflags", "-s -w -X main.release="+release, "-o", path)
+	cmd.Args = append(cmd.Args, flags...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build release %s: %v\n%s", release, err, out)
 	}

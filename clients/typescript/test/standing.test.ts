@@ -8,6 +8,7 @@ import * as mobula from "../src/index.js";
 import { TESTS } from "./cluster.js";
 import { bytes, Device, gpus, variables } from "./devices.js";
 import { eventually, long, NodeProcess } from "./framework.js";
+import { MovedLedger } from "./moved.js";
 import { RemoteLedger } from "./stateful.js";
 
 const program = process.env.MOBULA_BINARY ?? join(TESTS, "../../../bin/mobula");
@@ -136,4 +137,16 @@ test("a replaced actor keeps its state and its handles, and continues if the new
   await assert.rejects(mobula.get(Named.remote("broken").release.remote()), { message: /cannot read this state/ });
   assert.equal(await mobula.get(old.release.remote()), "new");
   assert.equal(await mobula.get(old.add.remote(2)), 2);
+});
+
+test("a class that has moved to another module replaces its actor, and the old code keeps calling it", async () => {
+  await mobula.init({ address, namespace: "moving" });
+  const options = { name: "ledger", lifetime: "detached", numCpus: 0 } as const;
+  const old = RemoteLedger.options(options).remote("old");
+  assert.equal(await mobula.get(old.add.remote(1)), 1);
+  const moved = MovedLedger.options({ ...options, replace: true }).remote("new");
+  assert.equal(await mobula.get(moved.add.remote(2)), 2);
+  assert.equal(await mobula.get(old.release.remote()), "new");
+  const again = RemoteLedger.options({ ...options, getIfExists: true }).remote("unused");
+  assert.equal(await mobula.get(again.add.remote(3)), 3);
 });

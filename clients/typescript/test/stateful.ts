@@ -83,7 +83,7 @@ class Store implements mobula.Checkpointed<Uint8Array> {
 export const RemoteStore = mobula.actor("Store", Store, { maxRestarts: -1 });
 
 /** Lists its entries. It cannot save a negative one. */
-class Ledger implements mobula.Checkpointed<number[]> {
+export class Ledger implements mobula.Checkpointed<number[]> {
   #entries: number[] = [];
   readonly #release: string;
 

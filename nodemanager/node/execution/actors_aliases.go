@@ -5,16 +5,19 @@ import (
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/contract"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/objects"
 	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
 
-// AliasTo handles get_if_exists and replace when the name is taken: the handle of a becomes a handle of target.
+// AliasTo handles get_if_exists and replace when the name is taken: the handle of a becomes a handle of target. The
+// classes of the two may be in different modules, because programs of two releases run side by side.
 func (at *ActorTable) AliasTo(a, target *kernel.Actor) {
 	t := a.Creation
-	if has, wanted := target.Template.Frame.GetClass(), a.Template.Frame.GetClass(); has != wanted {
+	has, wanted := target.Template.Frame.GetClass(), a.Template.Frame.GetClass()
+	if !contract.SameClass(has, wanted) {
 		at.tasks.Fail(t, invalidSpec(fmt.Sprintf("the actor %q is a %s, not a %s", a.Name, has, wanted)))
 		return
 	}

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { CONNECT } from "../connect.js";
 import { Declared } from "../declared.js";
 import { MobulaError } from "../errors.js";
-import type { Template } from "../gen/mobula/v1/task_pb.js";
+import { type Template, TemplateKind } from "../gen/mobula/v1/task_pb.js";
 import type { Schema } from "../gen-schema/schema.js";
 import { schemaFile } from "../modules.js";
 import { requireFrom } from "../package-files.js";
@@ -23,10 +23,23 @@ export class Contracts {
   readonly #converters = new WeakMap<Template, (args: unknown[]) => void>();
   // as they were when their modules were first called: a later build is not what runs here
   readonly #schemas = new Map<string, string>();
+  #actorModule = "";
 
   constructor(session: Session, finder: Finder) {
     this.#session = session;
     this.#finder = finder;
+  }
+
+  /** Records the class of this process's actor. Its callers may know that class from an earlier module. */
+  serveActor(className: string): void {
+    this.#actorModule = moduleOf(className);
+    this.schemaOf(className); // for stubs that find the actor later
+  }
+
+  /** Returns the full name of the code that serves a template. */
+  #servedName({ kind, name }: Template): string {
+    const isMethod = kind === TemplateKind.METHOD && this.#actorModule && name.includes("#");
+    return isMethod ? this.#actorModule + name.slice(name.lastIndexOf("#")) : name;
   }
 
   /** Rejects if the module of a template does not match the template's contract. */
@@ -46,7 +59,8 @@ export class Contracts {
   convert(template: Template, args: unknown[]): void {
     let converter = this.#converters.get(template);
     if (!converter) {
-      converter = converterOf(this.schemaOf(template.name), template.name.slice(template.name.lastIndexOf("#") + 1));
+      const name = this.#servedName(template);
+      converter = converterOf(this.schemaOf(name), name.slice(name.lastIndexOf("#") + 1));
       this.#converters.set(template, converter);
     }
     converter(args);
@@ -60,7 +74,8 @@ export class Contracts {
     return schema;
   }
 
-  async #compare({ name, contract }: Template): Promise<void> {
+  async #compare(template: Template): Promise<void> {
+    const [name, contract] = [this.#servedName(template), template.contract];
     const [module, schema] = [moduleOf(name), this.schemaOf(name)];
     if (schema && Buffer.byteLength(schema + contract) <= SCHEMA_BYTES) {
       const file = `${module} (by ${schemaFile(module)}, which mobula-gen --beside has to write after each change)`;

@@ -147,7 +147,7 @@ async function codeOf(worker: Worker, { template, execute }: Call): Promise<AnyF
   }
   const code = await worker.finder.find(template.name);
   if (template.kind === TemplateKind.FUNCTION) return code;
-  worker.contracts.schemaOf(template.name); // for stubs that find the actor later
+  worker.contracts.serveActor(template.name);
   worker.actorClass = template.class || template.name;
   worker.concurrencyGroups = Object.keys(template.options?.concurrencyGroups ?? {});
   return async (...args) => {

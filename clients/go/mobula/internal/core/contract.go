@@ -50,15 +50,15 @@ func (f *Func) describe() string {
 	if own == nil {
 		return ""
 	}
-	text := f.shortName() + own.String()
+	text := shortName(f.Name) + own.String()
 	if len(text) > contractMax || contract.Stale(text, "", func(string) *contract.Func { return own }) != nil {
 		return ""
 	}
 	return text
 }
 
-// shortName returns the name without the directories of its import path: "shop.Book.Enter".
-func (f *Func) shortName() string { return f.Name[strings.LastIndexByte(f.Name, '/')+1:] }
+// shortName returns a name without the directories of its import path: "shop.Book.Enter".
+func shortName(name string) string { return name[strings.LastIndexByte(name, '/')+1:] }
 
 // CheckStubs returns the error for calls of a template whose stubs do not fit the function, or nil if they fit. Stubs
 // fit if they have the function's fingerprint, or a contract that the function satisfies. That is the comparison of
@@ -90,9 +90,9 @@ func (f *Func) Stale(believed string) error {
 // work. A caller without a contract that this build can read is refused, because nothing shows that they do.
 func (f *Func) checkOtherBuild(t *mobulav1.Template) *mobulav1.ErrorValue {
 	why := "the signatures cannot be compared"
-	if callers, err := contract.Parse(t.GetContract()); err == nil && f.signature != nil &&
-		callers.Funcs[f.shortName()] != nil {
-		differences := contract.Differences(callers.Funcs[f.shortName()], f.Contract())
+	name := shortName(t.GetName()) // The caller may know the class from another package.
+	if callers, err := contract.Parse(t.GetContract()); err == nil && f.signature != nil && callers.Funcs[name] != nil {
+		differences := contract.Differences(callers.Funcs[name], f.Contract())
 		if len(differences) == 0 {
 			return nil
 		}

@@ -54,3 +54,16 @@ func TestAnActorRefusesOnlyTheBuildsThatItWouldBreak(t *testing.T) {
 		t.Errorf("got %v, want the field that would be lost", err)
 	}
 }
+
+func TestTheSignatureOfAClassThatHasMovedIsCompared(t *testing.T) {
+	t.Parallel()
+	call := build[int](1).plain.Template()
+	same, other := build[int](2), build[string](3)
+	same.Name, other.Name = "example.com/books.Book.Enter", "example.com/books.Book.Enter"
+	if err := same.CheckStubs(call); err != nil {
+		t.Errorf("a call with the same signature was refused: %v", err)
+	}
+	if err := other.CheckStubs(call); err == nil || strings.Contains(err.Error(), "cannot be compared") {
+		t.Errorf("got %v, want the difference", err)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+	"github.com/mobula-dev/mobula/internal/contract"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -44,7 +45,7 @@ func GetActor(ctx context.Context, cls *Class, name string, options []Option) (*
 		return nil, err
 	}
 	object := rt.Session.Held(aid.Object(0))
-	if found.GetClass() != cls.Name {
+	if !contract.SameClass(found.GetClass(), cls.Name) {
 		object.Release()
 		return nil, &Error{Value: &mobulav1.ErrorValue{
 			Kind:    mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT,

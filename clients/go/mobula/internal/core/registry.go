@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
+	"github.com/mobula-dev/mobula/internal/contract"
 	"github.com/mobula-dev/mobula/internal/spelling"
 )
 
@@ -145,6 +146,23 @@ func Lookup(name string) *Func {
 	registry.mu.RLock()
 	defer registry.mu.RUnlock()
 	return registry.funcs[name]
+}
+
+// MovedMethods returns the methods that differ from the named method only in the package of their class.
+func MovedMethods(name string) (moved []*Func) {
+	dot := strings.LastIndexByte(name, '.')
+	if dot < 0 {
+		return nil
+	}
+	registry.mu.RLock()
+	defer registry.mu.RUnlock()
+	for _, f := range registry.funcs {
+		if f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && f.Class != nil && f.Name != name &&
+			strings.HasSuffix(f.Name, name[dot:]) && contract.SameClass(f.Class.Name, name[:dot]) {
+			moved = append(moved, f)
+		}
+	}
+	return moved
 }
 
 // Unknown returns the error of a call of a function that is not registered.

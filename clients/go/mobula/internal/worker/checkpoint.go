@@ -82,9 +82,9 @@ var errInterrupted = errors.New("it has panicked, or has exited its goroutine")
 func (a *actor) runMethod(ctx context.Context, rt *core.Runtime, c *call, in *core.Args, out *core.Results) error {
 	if a.saver.durable {
 		defer a.saver.save(ctx, rt, c.task.Actor)
-		return c.tmpl.f.Method(ctx, a.state, in, out)
+		return c.f.Method(ctx, a.state, in, out)
 	}
-	err := c.tmpl.f.Method(ctx, a.state, in, out)
+	err := c.f.Method(ctx, a.state, in, out)
 	a.saver.save(ctx, rt, c.task.Actor)
 	return err
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/codec"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -46,6 +48,29 @@ func TestAnOlderCheckpointIsNotSentAfterANewerOne(t *testing.T) {
 		h.Receive(mobulav1.FrameKind_FRAME_KIND_CHECKPOINT, &saved)
 		if !bytes.Contains(put.GetValue(), []byte(want)) || !bytes.Equal(saved.GetObjectId(), put.GetObjectId()) {
 			t.Fatalf("the checkpoint is %q, want the %s one", put.GetValue(), want)
+		}
+	}
+}
+
+func TestARestoredStateSharesNoMemoryWithItsCheckpoint(t *testing.T) {
+	t.Parallel()
+	h := start(t)
+	for _, size := range []int{10, 64 << 10} {
+		want := bytes.Repeat([]byte{7}, size)
+		var e codec.Encoder
+		if err := codec.Encode(&e, want); err != nil {
+			t.Fatal(err)
+		}
+		f := e.Finish()
+		v := mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK, Meta: f.Meta, Buffers: f.Buffers}
+		value, err := v.MarshalVT()
+		if err != nil {
+			t.Fatal(err)
+		}
+		state, err := h.w.rt.Checkpointed(&mobulav1.ResolvedArg{Value: value})
+		clear(value)
+		if err != nil || !bytes.Equal(state, want) {
+			t.Errorf("a state of %d bytes has changed with its checkpoint: %v", size, err)
 		}
 	}
 }

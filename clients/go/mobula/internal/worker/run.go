@@ -161,7 +161,9 @@ func (u *userError) Exception() (name, stack string) {
 // invoke decodes the arguments, runs the function and encodes its results into o. If user code exits the goroutine, the
 // fields that invoke has not set yet keep their values.
 func (w *Worker) invoke(c *call, o *outcome) {
-	f := c.tmpl.f
+	serving := w.servingTemplate(c)
+	f := serving.f
+	c.f = f
 	if c.tmpl.frame.GetExecutable() != "" { // otherwise this is the driver's program, and the driver has done it
 		w.described.Do(func() { w.rt.PutSchemas(context.Background()) })
 	}
@@ -173,7 +175,7 @@ func (w *Worker) invoke(c *call, o *outcome) {
 		o.err = err
 		return
 	}
-	if err := cmp.Or(c.tmpl.stale, c.refused); err != nil {
+	if err := cmp.Or(serving.stale, c.refused); err != nil {
 		o.err = err
 		return
 	}
@@ -230,7 +232,7 @@ func (w *Worker) unregistered(t *mobulav1.Template) ([][]byte, error) {
 
 // call runs the function of a call.
 func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Results) ([][]byte, error) {
-	f := c.tmpl.f
+	f := c.f
 	if f.Stream {
 		out.Items = &stream{w: w, c: c, ctx: ctx}
 	}
@@ -268,7 +270,7 @@ func (w *Worker) call(ctx context.Context, c *call, in *core.Args, out *core.Res
 
 // runFunction runs the user's code of a call. It returns the actor that a constructor has created.
 func (w *Worker) runFunction(ctx context.Context, c *call, in *core.Args, out *core.Results) (state any, err error) {
-	switch f := c.tmpl.f; f.Kind {
+	switch f := c.f; f.Kind {
 	case mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
 		return nil, f.Function(ctx, in, out)
 	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
@@ -287,7 +289,7 @@ func (w *Worker) runFunction(ctx context.Context, c *call, in *core.Args, out *c
 // construct creates the state of an actor.
 func (w *Worker) construct(ctx context.Context, c *call, in *core.Args, out *core.Results) (any, error) {
 	w.awaitPredecessor(ctx, c.task.Actor)
-	state, err := c.tmpl.f.Constructor(ctx, in)
+	state, err := c.f.Constructor(ctx, in)
 	if err == nil {
 		err = w.restore(ctx, c, checkpointerOf(c, state))
 	}
@@ -308,7 +310,9 @@ func (w *Worker) addActor(c *call, state any, out *core.Results) error {
 	}
 	limit := max(1, int(c.tmpl.frame.GetOptions().GetMaxConcurrency()))
 	w.mu.Lock()
-	w.actors[c.task.Actor] = &actor{state: state, saver: saver{hooks: k, durable: durable}, lane: c.lane.number}
+	w.actors[c.task.Actor] = &actor{
+		state: state, class: c.tmpl.frame.GetClass(), saver: saver{hooks: k, durable: durable}, lane: c.lane.number,
+	}
 	c.lane.limit = limit
 	for name, limit := range c.tmpl.frame.GetOptions().GetConcurrencyGroups() {
 		if c.lane.groups == nil {
@@ -336,7 +340,7 @@ func (w *Worker) context(base context.Context, c *call) (context.Context, teleme
 	}
 	c.blocker = blocker{w: w, c: c}
 	t := &c.task
-	t.ID, t.Attempt, t.Handle, t.Func, t.Incarnation = tid, m.GetAttempt(), c.handle, c.tmpl.f, m.GetIncarnation()
+	t.ID, t.Attempt, t.Handle, t.Func, t.Incarnation = tid, m.GetAttempt(), c.handle, c.f, m.GetIncarnation()
 	t.Resources, t.MayRunAgain, t.Blocker = m.GetResources(), m.GetMayRunAgain(), &c.blocker
 	if t.GPUs, t.GPUIDs, err = w.gpus.assign(m.GetGpus()); err != nil {
 		return nil, telemetry.Active{}, fmt.Errorf("assign GPUs: %w", err)

@@ -15,7 +15,7 @@ import (
 // names the file, or says why there is none. The arguments must still be open.
 func (w *Worker) saveForReplay(c *call, in *core.Args, e *mobulav1.ErrorValue) {
 	dir := os.Getenv(taskfile.Variable)
-	if dir == "" || c.tmpl.f.Function == nil || isOfOtherWork(e.GetCause()) {
+	if dir == "" || c.f.Function == nil || isOfOtherWork(e.GetCause()) {
 		return
 	}
 	w.mu.Lock()
@@ -26,8 +26,8 @@ func (w *Worker) saveForReplay(c *call, in *core.Args, e *mobulav1.ErrorValue) {
 	}
 	t := &taskfile.Task{
 		Language:  "Go",
-		Function:  c.tmpl.f.Name,
-		Signature: taskfile.Signature(c.tmpl.f.Fingerprint),
+		Function:  c.f.Name,
+		Signature: taskfile.Signature(c.f.Fingerprint),
 		ID:        c.task.ID.String(),
 		Job:       w.rt.Session.Job().String(),
 		Node:      hex.EncodeToString(w.rt.Session.Welcome().GetNodeId()),

@@ -60,16 +60,10 @@ type Worker struct {
 	described sync.Once // the node has been given the schemas of this program
 }
 
-// template is a function and its options, which the node registered under a number.
-type template struct {
-	frame *mobulav1.Template
-	f     *core.Func // nil when this program does not have it
-	stale error      // why the callers' stubs do not fit the function; nil if they fit
-}
-
 // actor is an actor in this process.
 type actor struct {
 	state any
+	class string
 	saver saver
 	lane  uint32
 }
@@ -88,6 +82,7 @@ type call struct {
 	handle  uint64
 	frame   *mobulav1.Execute // valid while the call is in Worker.calls, and for its own goroutine until recycle
 	tmpl    *template
+	f       *core.Func // the function that serves the call; set when the call starts
 	lane    *lane
 	refused error // why the call must not run; nil if it may
 	alone   bool  // the worker had no other call when it arrived
@@ -164,11 +159,7 @@ func (w *Worker) Frame(kind mobulav1.FrameKind, payload []byte) error {
 		}
 		w.mu.Lock()
 		if m.GetName() != "" {
-			t := &template{frame: m, f: core.Lookup(m.GetName())}
-			if t.f != nil {
-				t.stale = t.f.CheckStubs(m)
-			}
-			w.templates[m.GetId()] = t
+			w.templates[m.GetId()] = newTemplate(m)
 		} else {
 			delete(w.templates, m.GetId()) // no call of it will come
 		}

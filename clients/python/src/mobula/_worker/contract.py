@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from mobula._calls.call import CONNECT, METHOD
 from mobula._schema.module import as_served
 from mobula._session.ask import ask
+from mobula._session.process import process
 from mobula._worker import portable
 from mobula._worker.run import Entry
 
@@ -34,10 +35,20 @@ def entry(template: task_pb2.Template) -> Entry:
         made.max_calls = 1
         return made
     function = None if template.kind == METHOD else portable.find(template.name)
-    module = template.name.removesuffix("." + template.contract.partition("(")[0])
+    module = _served_name(template).removesuffix("." + template.contract.partition("(")[0])
     if module in sys.modules and module != "__main__":  # else it is an actor whose class came by value
         _compare(module, template.contract)
     return Entry(template, function)
+
+
+def _served_name(template: task_pb2.Template) -> str:
+    """Returns the name of the code that serves a call. The stubs may know an actor's class from an earlier module."""
+    actor = process.worker.actor_template if process.worker is not None else None
+    if template.kind != METHOD or actor is None:
+        return template.name
+    known, served = getattr(template, "class"), getattr(actor, "class")
+    has_moved = known.rpartition(".")[2] == served.rpartition(".")[2] and template.name.startswith(f"{known}.")
+    return f"{served}{template.name.removeprefix(known)}" if has_moved else template.name
 
 
 def _compare(module: str, contract: str) -> None:
