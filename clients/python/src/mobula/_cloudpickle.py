@@ -5,7 +5,8 @@ Use this module to pickle anything that a user defined.
 cloudpickle evaluates the annotations of a function that it pickles by value, which raises NameError for a type that is
 imported only under ``TYPE_CHECKING`` or defined further down. It also drops the annotations of a class. Here both keep
 their annotations, and a name that is not defined becomes a forward reference. It drops a class's qualified name too,
-which an exception class keeps here. The pickles do not refer to this module: ``pickle.loads`` reads them.
+which an exception class and a class inside a class keep here. The pickles do not refer to this module:
+``pickle.loads`` reads them.
 """
 
 from __future__ import annotations
@@ -24,8 +25,17 @@ LAZY_IMPORT: Any = getattr(types, "LazyImportType", None)
 """From Python 3.15 on, the type of a name that ``lazy import`` has bound. It is pickled as what it imports."""
 
 
+def _is_inner(cls: type) -> bool:
+    """Reports whether a class is defined inside a class, and not inside a function."""
+    return "." in cls.__qualname__ and "<locals>" not in cls.__qualname__
+
+
 class _NamingPickler(cloudpickle.Pickler):  # type: ignore[misc]
-    """Keeps the qualified name of an exception class, by which ``retry_exceptions`` recognizes the class."""
+    """Keeps the qualified names of some classes.
+
+    ``retry_exceptions`` recognizes an exception class by that name. A restored state needs the name to tell apart the
+    inner classes of two classes.
+    """
 
     def reducer_override(self, obj: Any) -> Any:
         if not issubclass(type(obj), type):
@@ -33,7 +43,7 @@ class _NamingPickler(cloudpickle.Pickler):  # type: ignore[misc]
             return super().reducer_override(obj) if isinstance(obj, FunctionType) else NotImplemented
         reduced = super().reducer_override(obj)
         is_by_value = reduced is not NotImplemented and len(reduced) > 2
-        if is_by_value and issubclass(obj, BaseException):
+        if is_by_value and (issubclass(obj, BaseException) or _is_inner(obj)):
             cast("Any", reduced)[2][0]["__qualname__"] = obj.__qualname__
         return reduced
 

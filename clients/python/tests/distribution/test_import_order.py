@@ -23,6 +23,7 @@ ORDER = (
     "_storage",
     "_wire",
     "_values",
+    "_release",
     "_session",
     "_runtime_env",
     "_calls",

@@ -31,9 +31,16 @@ class Definitions:
         self._session: Session | None = None
         self._by_content: WeakValueDictionary[bytes, ObjectRef[Any]] = WeakValueDictionary()  # guarded by _lock
 
-    def put(self, s: Session, thing: Any, name: str) -> ObjectRef[Any]:
-        """Returns a ref to the code of a function or class. The object is freed when its last user is gone."""
+    def put(self, s: Session, thing: Any, name: str, with_catalog: bool = False) -> ObjectRef[Any]:
+        """Returns a ref to the code of a function or class. The object is freed when its last user is gone.
+
+        With ``with_catalog``, the object also has the other classes of the program.
+        """
         packed = _values.pack_definition(thing, name=name)
+        if with_catalog:
+            from mobula._release import catalog
+
+            packed = catalog.attach(packed, thing)
         if packed.size > _DEFINITION_WARN:
             import warnings
 
@@ -69,10 +76,11 @@ class Code:
     the last copy is gone, the node and the workers forget the function.
     """
 
-    __slots__ = ("_definition", "_names", "_recent", "awaits_tensors", "imports")
+    __slots__ = ("_definition", "_has_catalog", "_names", "_recent", "awaits_tensors", "imports")
 
     def __init__(self) -> None:
         self._definition: ObjectRef[Any] | None = None
+        self._has_catalog = False  # whether the definition has the other classes of the program
         # the slow packages that its workers need; None before the first call
         self.imports: tuple[str, ...] | None = None
         # `imports` lacks torch, and is computed again for the first call that may have tensors
@@ -110,8 +118,11 @@ class Code:
     def register(self, s: Session, template: task_pb2.Template, thing: Any, name: str) -> Template:
         """Registers the template with the code of ``thing``, and returns it."""
         definition = kept = self._definition
-        if definition is None or definition._session is not s:
-            definition = definitions.put(s, thing, name)
+        # The state of the replaced code may contain any class of the program.
+        needs_catalog = template.options.replace and hasattr(thing, "__restore__")
+        has_catalog = self._has_catalog
+        if definition is None or definition._session is not s or (needs_catalog and not has_catalog):
+            definition, has_catalog = definitions.put(s, thing, name, needs_catalog), needs_catalog
         try:
             template.definition = definition._id
             self._list_imports(template)
@@ -123,6 +134,7 @@ class Code:
         # The ref is kept only once a template names it. A drain would otherwise wait for it, as for any other ref.
         if definition is not kept:
             self._definition, self._recent = definition, {}
+        self._has_catalog = has_catalog
         recent = self._recent
         recent[content] = registered
         if len(recent) > _RECENT_MAX:

@@ -22,9 +22,9 @@ from mobula._values.kinds import deregister_serializer, is_plain_array, register
 from mobula._values.loaders import find_loader
 from mobula._values.packed import ERROR, ID_BYTES, MSGPACK, PICKLE5, Packed
 from mobula._values.pickling import dumps, try_dumps
-from mobula._values.read import unpack, unpack_all, unpack_args
+from mobula._values.read import unpack, unpack_all, unpack_args, unpickle_with
 from mobula._values.refs import collect_ref, load_ref, ref_at, ref_hooks, session_hooks
-from mobula._values.write import pack, pack_args, pack_definition
+from mobula._values.write import pack, pack_args, pack_definition, pack_state
 
 if TYPE_CHECKING:
     from mobula._values.inspect import FailureTuple as FailureTuple
@@ -45,6 +45,7 @@ __all__ = [
     "pack",
     "pack_args",
     "pack_definition",
+    "pack_state",
     "ref_at",
     "ref_hooks",
     "register_serializer",
@@ -53,6 +54,7 @@ __all__ = [
     "unpack",
     "unpack_all",
     "unpack_args",
+    "unpickle_with",
 ]
 
 

@@ -6,10 +6,12 @@ forwarded.
 
 from __future__ import annotations
 
+import contextlib
 import pickle
 import threading
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
 from mobula._values.class_state import ClassState, SharedStateError
@@ -55,6 +57,7 @@ _by_data: dict[bytes, _Entry] = {}
 _refused: WeakValueDictionary[int, type] = WeakValueDictionary()
 _loading: dict[object, int] = {}  # the thread of each load in progress
 _disturbed: set[object] = set()  # the loads that overlapped with a load in another thread
+_loader: ContextVar[Callable[[bytes], Any] | None] = ContextVar("loader", default=None)
 
 
 def clear() -> None:
@@ -102,8 +105,22 @@ def _remember(entry: _Entry) -> _Entry:
     return entry
 
 
+@contextlib.contextmanager
+def loaded_by(loader: Callable[[bytes], Any]) -> Iterator[None]:
+    """Makes `load_class` call another function in this thread. That function does not use the cache."""
+    token = _loader.set(loader)
+    try:
+        yield
+    finally:
+        _loader.reset(token)
+
+
 def load_class(data: bytes) -> type:
     """Returns the class of a pickle. As with cloudpickle, an existing class gets the attributes that the pickle has."""
+    cls: type
+    if (loader := _loader.get()) is not None:
+        cls = loader(data)
+        return cls
     entry = _by_data.get(data)
     if entry is not None and entry.is_current():
         return entry.cls
@@ -112,7 +129,6 @@ def load_class(data: bytes) -> type:
         _loading[load] = threading.get_ident()
         if len(set(_loading.values())) > 1:
             _disturbed.update(_loading)
-        cls: type
         cls, names = pickle.loads(data)
         entry = _loaded_entry(cls, data, names)
         # the other thread may have loaded another version of the class

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable, Sequence
 from functools import cache
 from types import CodeType, FunctionType
-from typing import Any, ClassVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, cast
 
 from mobula import _moved
 from mobula._values.kinds import ARRAY, KINDS, REF, is_plain_array, learn, serializers
@@ -18,6 +18,9 @@ from mobula._values.msgpack.reader import make_array
 from mobula._values.msgpack.writer import plain_dtype
 from mobula._values.packed import PICKLE5, Packed
 from mobula._values.refs import Frame, local
+
+if TYPE_CHECKING:
+    from mobula._values.views import Views
 
 
 class _CodeCache:
@@ -78,6 +81,7 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
         # while a class is pickled: the pickles of the classes that it uses
         class_pickles: dict[int, bytes] | None = None
         storages: dict[Any, Any] | None = None
+        views: Views | None = None  # set if arrays and tensors must keep sharing their memory
 
         def reducer_override(self, obj: Any) -> Any:
             t = type(obj)
@@ -85,6 +89,8 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
             if kind == REF:
                 return obj.__reduce__()
             if kind == ARRAY or (t.__module__ == "numpy" and learn(t) == ARRAY):
+                if self.views is not None and (view := self.views.reduce_array(obj)):
+                    return view
                 return _reduce_array(obj) if is_plain_array(obj) else NotImplemented
             if t is FunctionType or issubclass(t, type):
                 return NotImplemented if id(obj) in _code.known else self.reduce_code(obj)
@@ -98,6 +104,8 @@ def _pickler_factory() -> Callable[[io.BytesIO, Callable[[Any], object] | None],
                 and t not in copyreg.dispatch_table
                 and (reduce := _torch_reducers().get(t))
             ):
+                if self.views is not None and (view := self.views.reduce_tensor(obj)):
+                    return view
                 if self.storages is None:
                     self.storages = {}
                 return reduce(obj, self.storages)
@@ -257,11 +265,20 @@ def _load_array(dtype: int, shape: tuple[int, ...], data: Any) -> object:
     return make_array(dtype, shape, data)
 
 
-def dumps(obj: object, buffers: list[Any] | None = None, separate_classes: bool = False) -> bytes:
+def dump(obj: object, file: io.BytesIO) -> None:
+    """Write the pickle of a value to a file, by cloudpickle's rules and with all parts in band."""
+    _pickler_factory()(file, None).dump(obj)
+
+
+def dumps(
+    obj: object, buffers: list[Any] | None = None, separate_classes: bool = False, views: Views | None = None
+) -> bytes:
     """Pickle a value by cloudpickle's rules, with a shortcut for arrays. Large parts are appended to `buffers`."""
     file = io.BytesIO()
     pickler = _pickler_factory()(file, None if buffers is None else buffers.append)
     pickler.separates_classes = separate_classes
+    if views is not None:
+        pickler.views = views
     pickler.dump(obj)
     return file.getvalue()
 
@@ -274,20 +291,22 @@ def _dump_class(obj: object, class_pickles: dict[int, bytes]) -> bytes:
     return file.getvalue()
 
 
-def pack_pickle(value: object, what: str, names: Sequence[str] = (), separate_classes: bool = True) -> Packed:
+def pack_pickle(
+    value: object, what: str, names: Sequence[str] = (), separate_classes: bool = True, views: Views | None = None
+) -> Packed:
     frame = Frame()
     outer = local.packing
     local.packing = frame
     pickled: list[pickle.PickleBuffer] = []
     try:
-        meta = dumps(value, pickled, separate_classes)
+        meta = dumps(value, pickled, separate_classes, views)
         buffers: list[Buffer] = [b.raw() for b in pickled]
     except _MixedCodeError:
-        return pack_pickle(value, what, names, False)
+        return pack_pickle(value, what, names, False, views)
     except Exception as e:
         if isinstance(e, pickle.PicklingError) and _code.known and "not the same object" in str(e):
             _code.known.clear()  # a module was reloaded, so its old code must be pickled by value
-            return pack_pickle(value, what, names, separate_classes)
+            return pack_pickle(value, what, names, separate_classes, views)
         _explain(e, value, what, names)
         raise
     finally:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import pickle
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
@@ -97,6 +97,17 @@ def _loads(meta: Buffer, buffers: Sequence[Buffer], refs: Sequence[bytes]) -> ob
     finally:
         if refs or outer is not None:
             local.unpacking = outer
+
+
+def unpickle_with(load: Callable[[], object], refs: Sequence[bytes]) -> object:
+    """Is like `unpack` for a pickle that a function of the caller loads."""
+    outer, local.unpacking = local.unpacking, refs
+    try:
+        return collector.deferred(load)
+    except Exception as e:
+        raise _unpickling_failed(e) from e
+    finally:
+        local.unpacking = outer
 
 
 def _unpickling_failed(e: Exception) -> Exception:

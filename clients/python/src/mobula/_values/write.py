@@ -105,6 +105,21 @@ def pack_args(
     return packed, refs, names
 
 
+def pack_state(state: object) -> Packed:
+    """Is like `pack`, but arrays and tensors that share memory also share it when the state is unpacked."""
+    kind = KINDS.get(type(state)) or learn(type(state))
+    if kind in (ATOM, TEXT, BYTES, ARRAY) or (kind == FLAT and _is_flat(state)):
+        return pack(state)
+    from mobula._values.views import Views
+
+    views = Views()
+    packed = pack_pickle(state, "the value", views=views)
+    # pandas shares memory until the first write, and its pickles do not record that.
+    if views.find_overlaps() and b"pandas." not in packed.meta:
+        return pack_pickle(state, "the value", views=views)
+    return packed
+
+
 def pack_definition(obj: object, *, name: str = "") -> Packed:
     """Serialize the code of a function or a class, including the refs that it has captured."""
     return pack_pickle(obj, name or getattr(obj, "__qualname__", "the definition"), separate_classes=False)

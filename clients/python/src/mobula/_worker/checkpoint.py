@@ -53,7 +53,23 @@ class Checkpointer:
             stored = self._session.work.open_value(saved.value, execute, saved.object_id)
         else:  # the state did not fit in the frame
             (stored,) = self._session.get((saved.object_id,), release_cpu=False)
-        self._actor.__restore__(run.argument(stored))
+        self._actor.__restore__(self._unpack(stored, self._session.work.templates[execute.template]))
+
+    def _unpack(self, stored: Any, template: task_pb2.Template) -> object:
+        """Returns the state in a checkpoint. The state shares no memory with the checkpoint."""
+        if stored.format != _values.PICKLE5:
+            state = run.argument(stored)
+            return state.copy() if type(state).__module__ == "numpy" else state
+        from mobula._release import catalog, matching, restore
+
+        def read_catalog() -> list[catalog.Entry]:
+            if not template.definition:
+                return []
+            (definition,) = self._session.get((template.definition,), release_cpu=False)
+            return catalog.read(definition.buffers)
+
+        release = matching.Release(self._actor, template.options.replace, read_catalog)
+        return _values.unpickle_with(lambda: restore.loads(stored.meta, stored.buffers, release), stored.refs)
 
     def save(self) -> None:
         """Saves the state after a call, before the call's outcome is sent."""
@@ -62,7 +78,7 @@ class Checkpointer:
                 state = self._actor.__checkpoint__()
                 if state is None:
                     return
-                object_id = self._session.put(_values.pack(state))
+                object_id = self._session.put(_values.pack_state(state))
                 self._tell_node(session_pb2.Checkpoint(actor_id=self._actor_id, object_id=object_id))
             self._session.release(object_id)
         except BaseException as e:  # from user code or a full store; the call itself has still run
