@@ -48,7 +48,8 @@ func (s *Server) ListActors(ctx context.Context, r *mobulav1.ListActorsRequest) 
 					a := record.GetActor()
 					if aid, err := id.FromBytes[id.Actor](a.GetActorId()); err == nil && !local[aid] {
 						a.Spec = nil
-						entry := Entry{ID: a.GetActorId(), JobID: a.GetJobId(), Item: &mobulav1.ActorInfo{Record: a}}
+						row := &mobulav1.ActorInfo{Record: a, Durable: a.GetDurable()}
+						entry := Entry{ID: a.GetActorId(), JobID: a.GetJobId(), Item: row}
 						add(Actor{
 							Entry:         entry,
 							Class:         a.GetClass(),
@@ -69,6 +70,9 @@ func (s *Server) ListActors(ctx context.Context, r *mobulav1.ListActorsRequest) 
 	}
 	if err == nil && r.GetScope() == scopeCluster {
 		resp.Coverage = n.completeActors(ctx, resp.GetActors())
+	}
+	if err == nil && r.GetScope() != scopeShare && len(r.GetActorId()) > 0 && len(resp.GetActors()) == 1 {
+		err = n.addCheckpoint(ctx, resp.GetActors()[0])
 	}
 	return resp, err
 }
@@ -111,6 +115,7 @@ func (n *Node) completeActors(ctx context.Context, rows []*mobulav1.ActorInfo) *
 // mergeActor merges a peer's row for the same actor into row.
 func mergeActor(row, other *mobulav1.ActorInfo) {
 	row.ReprName = cmp.Or(row.GetReprName(), other.GetReprName())
+	row.Durable = row.GetDurable() || other.GetDurable()
 	if row.GetRecord().GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
 		row.Use = cmp.Or(row.GetUse(), other.GetUse())
 		return

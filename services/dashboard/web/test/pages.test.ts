@@ -354,6 +354,14 @@ describe("the dashboard", () => {
     await reader.close();
   });
 
+  test("shows whether an actor is durable, and the size and the age of its checkpoint", async () => {
+    const { job, program } = await cluster.run("saving.py");
+    await tab.go(`actors?job=${job}`);
+    await tab.page.getByRole("row", { name: "cart" }).getByRole("link").first().click();
+    await tab.sees(/Durable\s*yes\s*Checkpoint\s*200 KiB, saved [\d.]+ s ago/);
+    await program.kill();
+  });
+
   test("cancels a task, kills an actor and stops a job, each after a confirmation", async () => {
     await tab.go(`tasks?job=${stuck.job}&function=watch`);
     await tab.card("Newest tasks").getByRole("row").nth(1).getByRole("link").first().click();

@@ -14,7 +14,7 @@ import Log from "../components/Log.svelte";
 import Notice from "../components/Notice.svelte";
 import TaskList from "../components/TaskList.svelte";
 import Use from "../components/Use.svelte";
-import { count, labels, resources, shortName, time } from "../lib/format";
+import { count, duration, labels, num, resources, shortName, size, time } from "../lib/format";
 import { base64, short } from "../lib/ids";
 import { query, useSource } from "../lib/query.svelte";
 import { CLUSTER } from "../source/methods";
@@ -26,6 +26,12 @@ const answer = query("ListActors", () => ({ ...CLUSTER, actorId }));
 const actor = $derived(answer.data?.actors?.[0]);
 const record = $derived(actor?.record);
 const title = $derived(shortName(record?.class) || short(id));
+const checkpoint = $derived.by(() => {
+  if (!num(actor?.checkpointBytes)) return "";
+  const saved = num(actor?.checkpointUnixNs);
+  const seconds = Math.max(1, Math.floor((source.now() - saved) / 1e9));
+  return size(actor?.checkpointBytes) + (saved ? `, saved ${duration(seconds * 1e9)} ago` : "");
+});
 let allowRestart = $state(false);
 </script>
 
@@ -51,6 +57,8 @@ let allowRestart = $state(false);
       {#if actor.placementGroupId}<Fact label="Placement group"><Id kind="group" id={actor.placementGroupId} /></Fact>{/if}
       <Fact label="Calls" text="{count(actor.runningCalls)} running, {count(actor.waitingCalls)} waiting" />
       <Fact label="Restarts" text="{count(record.restarts)} of {record.maxRestarts === -1 ? 'any number' : count(record.maxRestarts)}" />
+      <Fact label="Durable" text={actor.durable ? "yes" : "no"} />
+      <Fact label="Checkpoint" text={checkpoint} />
       <Fact label="Created" text={time(record.createdUnixNs)} />
       <Fact label="Died" text={time(record.endedUnixNs)} />
       <Fact label="Resources" text={resources(actor.resources)} />
