@@ -16,9 +16,8 @@ import (
 // classes of the two may be in different modules, because programs of two releases run side by side.
 func (at *ActorTable) AliasTo(a, target *kernel.Actor) {
 	t := a.Creation
-	has, wanted := target.Template.Frame.GetClass(), a.Template.Frame.GetClass()
-	if !contract.SameClass(has, wanted) {
-		at.tasks.Fail(t, invalidSpec(fmt.Sprintf("the actor %q is a %s, not a %s", a.Name, has, wanted)))
+	if e := checkClass(a, target.Template.Frame.GetClass()); e != nil {
+		at.tasks.Fail(t, e)
 		return
 	}
 	if !a.Template.Options.GetReplace() {
@@ -51,6 +50,14 @@ func (at *ActorTable) AliasTo(a, target *kernel.Actor) {
 	at.Lifecycle.Finished(&t.Task, nil, at.Loop.Now())
 	at.tasks.Finish(t, nil, 0)
 	at.Loop.ApplyLifecycleEffects()
+}
+
+// checkClass returns an error unless the creation a may stand for an actor of a class.
+func checkClass(a *kernel.Actor, class string) *mobulav1.ErrorValue {
+	if wanted := a.Template.Frame.GetClass(); !contract.SameClass(class, wanted) {
+		return invalidSpec(fmt.Sprintf("the actor %q is a %s, not a %s", a.Name, class, wanted))
+	}
+	return nil
 }
 
 // inheritAliases makes the aliases of a remote actor's record stand for this node's own record of that actor.

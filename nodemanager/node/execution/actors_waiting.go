@@ -2,7 +2,6 @@ package execution
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -28,14 +27,13 @@ func (at *ActorTable) replaceIfWaiting(a *kernel.Actor, holder id.Actor, late *t
 		defer cancel()
 		record, _ := kernel.ReadActor(ctx, at.Shared, holder) // After an error, the claim is repeated.
 		at.Loop.Locked(func() {
-			has, wanted := record.GetClass(), a.Template.Frame.GetClass()
-			switch {
+			switch otherClass := checkClass(a, record.GetClass()); {
 			case at.Loop.Closing() || a.Creation.Done():
 			case !record.GetWaiting():
 				otherwise()
-			case has != wanted:
+			case otherClass != nil:
 				late.Stop()
-				replaced(invalidSpec(fmt.Sprintf("the actor %q is a %s, not a %s", a.Name, has, wanted)))
+				replaced(otherClass)
 			case at.Cluster.Actors.Replace(a, holder, replaced):
 				late.Stop()
 				a.NoteReplacing()
