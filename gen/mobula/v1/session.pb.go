@@ -781,7 +781,7 @@ func (x ActorLocation_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ActorLocation_State.Descriptor instead.
 func (ActorLocation_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33, 0}
 }
 
 // Its lifecycle state.
@@ -838,7 +838,7 @@ func (x PlacementGroupInfo_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementGroupInfo_State.Descriptor instead.
 func (PlacementGroupInfo_State) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42, 0}
 }
 
 // Op is an operation on the table.
@@ -907,7 +907,7 @@ func (x KeyValue_Op) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use KeyValue_Op.Descriptor instead.
 func (KeyValue_Op) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45, 0}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46, 0}
 }
 
 // FunctionInfo names a function or a method and the fingerprint of its signature.
@@ -3806,6 +3806,7 @@ type PeerRequest struct {
 	//	*PeerRequest_ReplaceOrphan
 	//	*PeerRequest_SummarizeHolds
 	//	*PeerRequest_CopyCheckpoint
+	//	*PeerRequest_CopyProgram
 	Kind          isPeerRequest_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3938,6 +3939,15 @@ func (x *PeerRequest) GetCopyCheckpoint() *CopyCheckpoint {
 	return nil
 }
 
+func (x *PeerRequest) GetCopyProgram() *CopyProgram {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_CopyProgram); ok {
+			return x.CopyProgram
+		}
+	}
+	return nil
+}
+
 type isPeerRequest_Kind interface {
 	isPeerRequest_Kind()
 }
@@ -3993,6 +4003,11 @@ type PeerRequest_CopyCheckpoint struct {
 	CopyCheckpoint *CopyCheckpoint `protobuf:"bytes,10,opt,name=copy_checkpoint,json=copyCheckpoint,proto3,oneof"`
 }
 
+type PeerRequest_CopyProgram struct {
+	// To a server: copy the Go program of a restorable actor from the sender. The reply follows when the copy is on the receiver's disk.
+	CopyProgram *CopyProgram `protobuf:"bytes,11,opt,name=copy_program,json=copyProgram,proto3,oneof"`
+}
+
 func (*PeerRequest_AnnounceRetry) isPeerRequest_Kind() {}
 
 func (*PeerRequest_KeepActorSpec) isPeerRequest_Kind() {}
@@ -4012,6 +4027,8 @@ func (*PeerRequest_ReplaceOrphan) isPeerRequest_Kind() {}
 func (*PeerRequest_SummarizeHolds) isPeerRequest_Kind() {}
 
 func (*PeerRequest_CopyCheckpoint) isPeerRequest_Kind() {}
+
+func (*PeerRequest_CopyProgram) isPeerRequest_Kind() {}
 
 // CopyCheckpoint names the file of a large checkpoint.
 type CopyCheckpoint struct {
@@ -4095,6 +4112,61 @@ func (x *CopyCheckpoint) GetAddress() string {
 	return ""
 }
 
+// CopyProgram names a Go program that a node keeps in its directory.
+type CopyProgram struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The SHA-256 of the program.
+	Digest []byte `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
+	// The host and port of the sender.
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyProgram) Reset() {
+	*x = CopyProgram{}
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyProgram) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyProgram) ProtoMessage() {}
+
+func (x *CopyProgram) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyProgram.ProtoReflect.Descriptor instead.
+func (*CopyProgram) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *CopyProgram) GetDigest() []byte {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+func (x *CopyProgram) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // PeerAnswer answers a PeerRequest.
 type PeerAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4112,7 +4184,7 @@ type PeerAnswer struct {
 
 func (x *PeerAnswer) Reset() {
 	*x = PeerAnswer{}
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4124,7 +4196,7 @@ func (x *PeerAnswer) String() string {
 func (*PeerAnswer) ProtoMessage() {}
 
 func (x *PeerAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[23]
+	mi := &file_mobula_v1_session_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4137,7 +4209,7 @@ func (x *PeerAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerAnswer.ProtoReflect.Descriptor instead.
 func (*PeerAnswer) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{23}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PeerAnswer) GetActorId() []byte {
@@ -4183,7 +4255,7 @@ type TakeOver struct {
 
 func (x *TakeOver) Reset() {
 	*x = TakeOver{}
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4195,7 +4267,7 @@ func (x *TakeOver) String() string {
 func (*TakeOver) ProtoMessage() {}
 
 func (x *TakeOver) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[24]
+	mi := &file_mobula_v1_session_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4208,7 +4280,7 @@ func (x *TakeOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeOver.ProtoReflect.Descriptor instead.
 func (*TakeOver) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{24}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TakeOver) GetJobId() []byte {
@@ -4245,7 +4317,7 @@ type ReplaceOrphan struct {
 
 func (x *ReplaceOrphan) Reset() {
 	*x = ReplaceOrphan{}
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4257,7 +4329,7 @@ func (x *ReplaceOrphan) String() string {
 func (*ReplaceOrphan) ProtoMessage() {}
 
 func (x *ReplaceOrphan) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[25]
+	mi := &file_mobula_v1_session_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4270,7 +4342,7 @@ func (x *ReplaceOrphan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceOrphan.ProtoReflect.Descriptor instead.
 func (*ReplaceOrphan) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{25}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReplaceOrphan) GetActorId() []byte {
@@ -4302,7 +4374,7 @@ type SummarizeHolds struct {
 
 func (x *SummarizeHolds) Reset() {
 	*x = SummarizeHolds{}
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4314,7 +4386,7 @@ func (x *SummarizeHolds) String() string {
 func (*SummarizeHolds) ProtoMessage() {}
 
 func (x *SummarizeHolds) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[26]
+	mi := &file_mobula_v1_session_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4327,7 +4399,7 @@ func (x *SummarizeHolds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummarizeHolds.ProtoReflect.Descriptor instead.
 func (*SummarizeHolds) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{26}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SummarizeHolds) GetPath() [][]byte {
@@ -4364,7 +4436,7 @@ type HoldSummary struct {
 
 func (x *HoldSummary) Reset() {
 	*x = HoldSummary{}
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4448,7 @@ func (x *HoldSummary) String() string {
 func (*HoldSummary) ProtoMessage() {}
 
 func (x *HoldSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[27]
+	mi := &file_mobula_v1_session_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4461,7 @@ func (x *HoldSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldSummary.ProtoReflect.Descriptor instead.
 func (*HoldSummary) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{27}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HoldSummary) GetSuspects() []*Suspect {
@@ -4431,7 +4503,7 @@ type Suspect struct {
 
 func (x *Suspect) Reset() {
 	*x = Suspect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4443,7 +4515,7 @@ func (x *Suspect) String() string {
 func (*Suspect) ProtoMessage() {}
 
 func (x *Suspect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[28]
+	mi := &file_mobula_v1_session_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4456,7 +4528,7 @@ func (x *Suspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspect.ProtoReflect.Descriptor instead.
 func (*Suspect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{28}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Suspect) GetObjectId() []byte {
@@ -4528,7 +4600,7 @@ type RenewHolds struct {
 
 func (x *RenewHolds) Reset() {
 	*x = RenewHolds{}
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4540,7 +4612,7 @@ func (x *RenewHolds) String() string {
 func (*RenewHolds) ProtoMessage() {}
 
 func (x *RenewHolds) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[29]
+	mi := &file_mobula_v1_session_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4553,7 +4625,7 @@ func (x *RenewHolds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewHolds.ProtoReflect.Descriptor instead.
 func (*RenewHolds) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{29}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RenewHolds) GetObjectIds() []byte {
@@ -4583,7 +4655,7 @@ type ObjectsAt struct {
 
 func (x *ObjectsAt) Reset() {
 	*x = ObjectsAt{}
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4595,7 +4667,7 @@ func (x *ObjectsAt) String() string {
 func (*ObjectsAt) ProtoMessage() {}
 
 func (x *ObjectsAt) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[30]
+	mi := &file_mobula_v1_session_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4608,7 +4680,7 @@ func (x *ObjectsAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectsAt.ProtoReflect.Descriptor instead.
 func (*ObjectsAt) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{30}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ObjectsAt) GetNode() *PeerAddress {
@@ -4638,7 +4710,7 @@ type Reborrow struct {
 
 func (x *Reborrow) Reset() {
 	*x = Reborrow{}
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4650,7 +4722,7 @@ func (x *Reborrow) String() string {
 func (*Reborrow) ProtoMessage() {}
 
 func (x *Reborrow) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[31]
+	mi := &file_mobula_v1_session_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4663,7 +4735,7 @@ func (x *Reborrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reborrow.ProtoReflect.Descriptor instead.
 func (*Reborrow) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{31}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Reborrow) GetObjectIds() []byte {
@@ -4703,7 +4775,7 @@ type ActorLocation struct {
 
 func (x *ActorLocation) Reset() {
 	*x = ActorLocation{}
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4715,7 +4787,7 @@ func (x *ActorLocation) String() string {
 func (*ActorLocation) ProtoMessage() {}
 
 func (x *ActorLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[32]
+	mi := &file_mobula_v1_session_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4728,7 +4800,7 @@ func (x *ActorLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorLocation.ProtoReflect.Descriptor instead.
 func (*ActorLocation) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{32}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ActorLocation) GetState() ActorLocation_State {
@@ -4795,7 +4867,7 @@ type PeerAddress struct {
 
 func (x *PeerAddress) Reset() {
 	*x = PeerAddress{}
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4807,7 +4879,7 @@ func (x *PeerAddress) String() string {
 func (*PeerAddress) ProtoMessage() {}
 
 func (x *PeerAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[33]
+	mi := &file_mobula_v1_session_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4820,7 +4892,7 @@ func (x *PeerAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerAddress.ProtoReflect.Descriptor instead.
 func (*PeerAddress) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{33}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PeerAddress) GetNodeId() []byte {
@@ -4860,7 +4932,7 @@ type ServedModule struct {
 
 func (x *ServedModule) Reset() {
 	*x = ServedModule{}
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4872,7 +4944,7 @@ func (x *ServedModule) String() string {
 func (*ServedModule) ProtoMessage() {}
 
 func (x *ServedModule) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[34]
+	mi := &file_mobula_v1_session_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4885,7 +4957,7 @@ func (x *ServedModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModule.ProtoReflect.Descriptor instead.
 func (*ServedModule) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{34}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ServedModule) GetSchema() string {
@@ -4923,7 +4995,7 @@ type OfferCode struct {
 
 func (x *OfferCode) Reset() {
 	*x = OfferCode{}
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4935,7 +5007,7 @@ func (x *OfferCode) String() string {
 func (*OfferCode) ProtoMessage() {}
 
 func (x *OfferCode) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[35]
+	mi := &file_mobula_v1_session_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4948,7 +5020,7 @@ func (x *OfferCode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferCode.ProtoReflect.Descriptor instead.
 func (*OfferCode) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{35}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OfferCode) GetPath() string {
@@ -4978,7 +5050,7 @@ type StateCall struct {
 
 func (x *StateCall) Reset() {
 	*x = StateCall{}
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4990,7 +5062,7 @@ func (x *StateCall) String() string {
 func (*StateCall) ProtoMessage() {}
 
 func (x *StateCall) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[36]
+	mi := &file_mobula_v1_session_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5003,7 +5075,7 @@ func (x *StateCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCall.ProtoReflect.Descriptor instead.
 func (*StateCall) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{36}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StateCall) GetMethod() string {
@@ -5043,7 +5115,7 @@ type CreatePlacementGroup struct {
 
 func (x *CreatePlacementGroup) Reset() {
 	*x = CreatePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5055,7 +5127,7 @@ func (x *CreatePlacementGroup) String() string {
 func (*CreatePlacementGroup) ProtoMessage() {}
 
 func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[37]
+	mi := &file_mobula_v1_session_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5068,7 +5140,7 @@ func (x *CreatePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePlacementGroup.ProtoReflect.Descriptor instead.
 func (*CreatePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{37}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreatePlacementGroup) GetPlacementGroupId() []byte {
@@ -5130,7 +5202,7 @@ type Bundle struct {
 
 func (x *Bundle) Reset() {
 	*x = Bundle{}
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5142,7 +5214,7 @@ func (x *Bundle) String() string {
 func (*Bundle) ProtoMessage() {}
 
 func (x *Bundle) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[38]
+	mi := &file_mobula_v1_session_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5155,7 +5227,7 @@ func (x *Bundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bundle.ProtoReflect.Descriptor instead.
 func (*Bundle) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{38}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Bundle) GetResources() map[string]int64 {
@@ -5190,7 +5262,7 @@ type RemovePlacementGroup struct {
 
 func (x *RemovePlacementGroup) Reset() {
 	*x = RemovePlacementGroup{}
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5202,7 +5274,7 @@ func (x *RemovePlacementGroup) String() string {
 func (*RemovePlacementGroup) ProtoMessage() {}
 
 func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[39]
+	mi := &file_mobula_v1_session_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5215,7 +5287,7 @@ func (x *RemovePlacementGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePlacementGroup.ProtoReflect.Descriptor instead.
 func (*RemovePlacementGroup) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{39}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RemovePlacementGroup) GetPlacementGroupId() []byte {
@@ -5238,7 +5310,7 @@ type ListPlacementGroups struct {
 
 func (x *ListPlacementGroups) Reset() {
 	*x = ListPlacementGroups{}
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5322,7 @@ func (x *ListPlacementGroups) String() string {
 func (*ListPlacementGroups) ProtoMessage() {}
 
 func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[40]
+	mi := &file_mobula_v1_session_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5335,7 @@ func (x *ListPlacementGroups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPlacementGroups.ProtoReflect.Descriptor instead.
 func (*ListPlacementGroups) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{40}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListPlacementGroups) GetPlacementGroupId() []byte {
@@ -5303,7 +5375,7 @@ type PlacementGroupInfo struct {
 
 func (x *PlacementGroupInfo) Reset() {
 	*x = PlacementGroupInfo{}
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5315,7 +5387,7 @@ func (x *PlacementGroupInfo) String() string {
 func (*PlacementGroupInfo) ProtoMessage() {}
 
 func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[41]
+	mi := &file_mobula_v1_session_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5328,7 +5400,7 @@ func (x *PlacementGroupInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementGroupInfo.ProtoReflect.Descriptor instead.
 func (*PlacementGroupInfo) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{41}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PlacementGroupInfo) GetPlacementGroupId() []byte {
@@ -5391,7 +5463,7 @@ type ListNamedActors struct {
 
 func (x *ListNamedActors) Reset() {
 	*x = ListNamedActors{}
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5403,7 +5475,7 @@ func (x *ListNamedActors) String() string {
 func (*ListNamedActors) ProtoMessage() {}
 
 func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[42]
+	mi := &file_mobula_v1_session_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5416,7 +5488,7 @@ func (x *ListNamedActors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamedActors.ProtoReflect.Descriptor instead.
 func (*ListNamedActors) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{42}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListNamedActors) GetAllNamespaces() bool {
@@ -5439,7 +5511,7 @@ type NamedActor struct {
 
 func (x *NamedActor) Reset() {
 	*x = NamedActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5451,7 +5523,7 @@ func (x *NamedActor) String() string {
 func (*NamedActor) ProtoMessage() {}
 
 func (x *NamedActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[43]
+	mi := &file_mobula_v1_session_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5464,7 +5536,7 @@ func (x *NamedActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedActor.ProtoReflect.Descriptor instead.
 func (*NamedActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{43}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NamedActor) GetName() string {
@@ -5496,7 +5568,7 @@ type GetActor struct {
 
 func (x *GetActor) Reset() {
 	*x = GetActor{}
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5508,7 +5580,7 @@ func (x *GetActor) String() string {
 func (*GetActor) ProtoMessage() {}
 
 func (x *GetActor) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[44]
+	mi := &file_mobula_v1_session_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5521,7 +5593,7 @@ func (x *GetActor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActor.ProtoReflect.Descriptor instead.
 func (*GetActor) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{44}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetActor) GetName() string {
@@ -5564,7 +5636,7 @@ type KeyValue struct {
 
 func (x *KeyValue) Reset() {
 	*x = KeyValue{}
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5576,7 +5648,7 @@ func (x *KeyValue) String() string {
 func (*KeyValue) ProtoMessage() {}
 
 func (x *KeyValue) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[45]
+	mi := &file_mobula_v1_session_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5589,7 +5661,7 @@ func (x *KeyValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValue.ProtoReflect.Descriptor instead.
 func (*KeyValue) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{45}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *KeyValue) GetOp() KeyValue_Op {
@@ -5636,7 +5708,7 @@ type ResourcesQuery struct {
 
 func (x *ResourcesQuery) Reset() {
 	*x = ResourcesQuery{}
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5648,7 +5720,7 @@ func (x *ResourcesQuery) String() string {
 func (*ResourcesQuery) ProtoMessage() {}
 
 func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[46]
+	mi := &file_mobula_v1_session_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5661,7 +5733,7 @@ func (x *ResourcesQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesQuery.ProtoReflect.Descriptor instead.
 func (*ResourcesQuery) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{46}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
 }
 
 // StartPermit asks whether the worker may start its next task, which has Execute.needs_permit. The reply allows that, and its permit_ns
@@ -5674,7 +5746,7 @@ type StartPermit struct {
 
 func (x *StartPermit) Reset() {
 	*x = StartPermit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5686,7 +5758,7 @@ func (x *StartPermit) String() string {
 func (*StartPermit) ProtoMessage() {}
 
 func (x *StartPermit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[47]
+	mi := &file_mobula_v1_session_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5699,7 +5771,7 @@ func (x *StartPermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPermit.ProtoReflect.Descriptor instead.
 func (*StartPermit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{47}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
 }
 
 // ExplainTask asks why a task has not finished.
@@ -5713,7 +5785,7 @@ type ExplainTask struct {
 
 func (x *ExplainTask) Reset() {
 	*x = ExplainTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5725,7 +5797,7 @@ func (x *ExplainTask) String() string {
 func (*ExplainTask) ProtoMessage() {}
 
 func (x *ExplainTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[48]
+	mi := &file_mobula_v1_session_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5738,7 +5810,7 @@ func (x *ExplainTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainTask.ProtoReflect.Descriptor instead.
 func (*ExplainTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{48}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ExplainTask) GetObjectId() []byte {
@@ -5797,7 +5869,7 @@ type Reply struct {
 
 func (x *Reply) Reset() {
 	*x = Reply{}
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5809,7 +5881,7 @@ func (x *Reply) String() string {
 func (*Reply) ProtoMessage() {}
 
 func (x *Reply) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[49]
+	mi := &file_mobula_v1_session_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5822,7 +5894,7 @@ func (x *Reply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reply.ProtoReflect.Descriptor instead.
 func (*Reply) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{49}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Reply) GetId() uint64 {
@@ -5974,7 +6046,7 @@ type ActorFound struct {
 
 func (x *ActorFound) Reset() {
 	*x = ActorFound{}
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5986,7 +6058,7 @@ func (x *ActorFound) String() string {
 func (*ActorFound) ProtoMessage() {}
 
 func (x *ActorFound) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[50]
+	mi := &file_mobula_v1_session_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5999,7 +6071,7 @@ func (x *ActorFound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorFound.ProtoReflect.Descriptor instead.
 func (*ActorFound) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{50}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ActorFound) GetActorId() []byte {
@@ -6038,7 +6110,7 @@ type KeyValueEntry struct {
 
 func (x *KeyValueEntry) Reset() {
 	*x = KeyValueEntry{}
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6050,7 +6122,7 @@ func (x *KeyValueEntry) String() string {
 func (*KeyValueEntry) ProtoMessage() {}
 
 func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[51]
+	mi := &file_mobula_v1_session_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6063,7 +6135,7 @@ func (x *KeyValueEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyValueEntry.ProtoReflect.Descriptor instead.
 func (*KeyValueEntry) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{51}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *KeyValueEntry) GetKey() string {
@@ -6106,7 +6178,7 @@ type Segment struct {
 
 func (x *Segment) Reset() {
 	*x = Segment{}
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6118,7 +6190,7 @@ func (x *Segment) String() string {
 func (*Segment) ProtoMessage() {}
 
 func (x *Segment) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[52]
+	mi := &file_mobula_v1_session_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6131,7 +6203,7 @@ func (x *Segment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Segment.ProtoReflect.Descriptor instead.
 func (*Segment) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{52}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Segment) GetSegment() uint32 {
@@ -6186,7 +6258,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6198,7 +6270,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[53]
+	mi := &file_mobula_v1_session_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6211,7 +6283,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{53}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *GrantRequest) GetId() uint64 {
@@ -6285,7 +6357,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6369,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[54]
+	mi := &file_mobula_v1_session_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6382,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{54}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Grant) GetId() uint64 {
@@ -6368,7 +6440,7 @@ type Freed struct {
 
 func (x *Freed) Reset() {
 	*x = Freed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6380,7 +6452,7 @@ func (x *Freed) String() string {
 func (*Freed) ProtoMessage() {}
 
 func (x *Freed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[55]
+	mi := &file_mobula_v1_session_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6393,7 +6465,7 @@ func (x *Freed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Freed.ProtoReflect.Descriptor instead.
 func (*Freed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{55}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Freed) GetBlocks() []*Block {
@@ -6422,7 +6494,7 @@ type Unpin struct {
 
 func (x *Unpin) Reset() {
 	*x = Unpin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6434,7 +6506,7 @@ func (x *Unpin) String() string {
 func (*Unpin) ProtoMessage() {}
 
 func (x *Unpin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[56]
+	mi := &file_mobula_v1_session_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6447,7 +6519,7 @@ func (x *Unpin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unpin.ProtoReflect.Descriptor instead.
 func (*Unpin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{56}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Unpin) GetObjectIds() []byte {
@@ -6469,7 +6541,7 @@ type SegmentGone struct {
 
 func (x *SegmentGone) Reset() {
 	*x = SegmentGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6481,7 +6553,7 @@ func (x *SegmentGone) String() string {
 func (*SegmentGone) ProtoMessage() {}
 
 func (x *SegmentGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[57]
+	mi := &file_mobula_v1_session_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6494,7 +6566,7 @@ func (x *SegmentGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentGone.ProtoReflect.Descriptor instead.
 func (*SegmentGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{57}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SegmentGone) GetSegment() uint32 {
@@ -6523,7 +6595,7 @@ type Collect struct {
 
 func (x *Collect) Reset() {
 	*x = Collect{}
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6607,7 @@ func (x *Collect) String() string {
 func (*Collect) ProtoMessage() {}
 
 func (x *Collect) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[58]
+	mi := &file_mobula_v1_session_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6620,7 @@ func (x *Collect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collect.ProtoReflect.Descriptor instead.
 func (*Collect) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{58}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Collect) GetHeldBytes() uint64 {
@@ -6636,7 +6708,7 @@ type Execute struct {
 
 func (x *Execute) Reset() {
 	*x = Execute{}
-	mi := &file_mobula_v1_session_proto_msgTypes[59]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6648,7 +6720,7 @@ func (x *Execute) String() string {
 func (*Execute) ProtoMessage() {}
 
 func (x *Execute) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[59]
+	mi := &file_mobula_v1_session_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6661,7 +6733,7 @@ func (x *Execute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Execute.ProtoReflect.Descriptor instead.
 func (*Execute) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{59}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Execute) GetHandle() uint64 {
@@ -6841,7 +6913,7 @@ type CallOrigin struct {
 
 func (x *CallOrigin) Reset() {
 	*x = CallOrigin{}
-	mi := &file_mobula_v1_session_proto_msgTypes[60]
+	mi := &file_mobula_v1_session_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6853,7 +6925,7 @@ func (x *CallOrigin) String() string {
 func (*CallOrigin) ProtoMessage() {}
 
 func (x *CallOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[60]
+	mi := &file_mobula_v1_session_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6866,7 +6938,7 @@ func (x *CallOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallOrigin.ProtoReflect.Descriptor instead.
 func (*CallOrigin) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{60}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CallOrigin) GetCaller() uint64 {
@@ -6913,7 +6985,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[61]
+	mi := &file_mobula_v1_session_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6925,7 +6997,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[61]
+	mi := &file_mobula_v1_session_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6938,7 +7010,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{61}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -7015,7 +7087,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[62]
+	mi := &file_mobula_v1_session_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7027,7 +7099,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[62]
+	mi := &file_mobula_v1_session_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7040,7 +7112,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -7117,7 +7189,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[63]
+	mi := &file_mobula_v1_session_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7129,7 +7201,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[63]
+	mi := &file_mobula_v1_session_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7142,7 +7214,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -7183,7 +7255,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[64]
+	mi := &file_mobula_v1_session_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7195,7 +7267,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[64]
+	mi := &file_mobula_v1_session_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7208,7 +7280,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -7253,7 +7325,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[65]
+	mi := &file_mobula_v1_session_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7265,7 +7337,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[65]
+	mi := &file_mobula_v1_session_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7278,7 +7350,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -7329,7 +7401,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[66]
+	mi := &file_mobula_v1_session_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7341,7 +7413,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[66]
+	mi := &file_mobula_v1_session_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7354,7 +7426,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -7384,7 +7456,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[67]
+	mi := &file_mobula_v1_session_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7468,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[67]
+	mi := &file_mobula_v1_session_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7481,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -7437,7 +7509,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[68]
+	mi := &file_mobula_v1_session_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7449,7 +7521,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[68]
+	mi := &file_mobula_v1_session_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7462,7 +7534,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -7485,7 +7557,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[69]
+	mi := &file_mobula_v1_session_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7497,7 +7569,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[69]
+	mi := &file_mobula_v1_session_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7510,7 +7582,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -7540,7 +7612,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[70]
+	mi := &file_mobula_v1_session_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7552,7 +7624,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[70]
+	mi := &file_mobula_v1_session_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7565,7 +7637,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -7600,7 +7672,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[71]
+	mi := &file_mobula_v1_session_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7612,7 +7684,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[71]
+	mi := &file_mobula_v1_session_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7625,7 +7697,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -7667,7 +7739,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[72]
+	mi := &file_mobula_v1_session_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7679,7 +7751,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[72]
+	mi := &file_mobula_v1_session_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7692,7 +7764,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Exit) GetReason() string {
@@ -8008,7 +8080,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x04peer\x18Z \x01(\v2\x16.mobula.v1.PeerRequestH\x00R\x04peer\x12\x1d\n" +
 	"\n" +
 	"block_data\x183 \x01(\fR\tblockDataB\x06\n" +
-	"\x04kind\"\xb7\x04\n" +
+	"\x04kind\"\xf4\x04\n" +
 	"\vPeerRequest\x12@\n" +
 	"\x0eannounce_retry\x18\x01 \x01(\v2\x17.mobula.v1.TaskAttemptsH\x00R\rannounceRetry\x12(\n" +
 	"\x0fkeep_actor_spec\x18\x02 \x01(\fH\x00R\rkeepActorSpec\x12.\n" +
@@ -8022,14 +8094,18 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0ereplace_orphan\x18\b \x01(\v2\x18.mobula.v1.ReplaceOrphanH\x00R\rreplaceOrphan\x12D\n" +
 	"\x0fsummarize_holds\x18\t \x01(\v2\x19.mobula.v1.SummarizeHoldsH\x00R\x0esummarizeHolds\x12D\n" +
 	"\x0fcopy_checkpoint\x18\n" +
-	" \x01(\v2\x19.mobula.v1.CopyCheckpointH\x00R\x0ecopyCheckpointB\x06\n" +
+	" \x01(\v2\x19.mobula.v1.CopyCheckpointH\x00R\x0ecopyCheckpoint\x12;\n" +
+	"\fcopy_program\x18\v \x01(\v2\x16.mobula.v1.CopyProgramH\x00R\vcopyProgramB\x06\n" +
 	"\x04kind\"\xa9\x01\n" +
 	"\x0eCopyCheckpoint\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x126\n" +
 	"\aversion\x18\x02 \x01(\v2\x1c.mobula.v1.CheckpointVersionR\aversion\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x18\n" +
-	"\aaddress\x18\x05 \x01(\tR\aaddress\"\x9f\x01\n" +
+	"\aaddress\x18\x05 \x01(\tR\aaddress\"?\n" +
+	"\vCopyProgram\x12\x16\n" +
+	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x9f\x01\n" +
 	"\n" +
 	"PeerAnswer\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12!\n" +
@@ -8438,7 +8514,7 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 82)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
@@ -8475,155 +8551,157 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(*Query)(nil),                 // 32: mobula.v1.Query
 	(*PeerRequest)(nil),           // 33: mobula.v1.PeerRequest
 	(*CopyCheckpoint)(nil),        // 34: mobula.v1.CopyCheckpoint
-	(*PeerAnswer)(nil),            // 35: mobula.v1.PeerAnswer
-	(*TakeOver)(nil),              // 36: mobula.v1.TakeOver
-	(*ReplaceOrphan)(nil),         // 37: mobula.v1.ReplaceOrphan
-	(*SummarizeHolds)(nil),        // 38: mobula.v1.SummarizeHolds
-	(*HoldSummary)(nil),           // 39: mobula.v1.HoldSummary
-	(*Suspect)(nil),               // 40: mobula.v1.Suspect
-	(*RenewHolds)(nil),            // 41: mobula.v1.RenewHolds
-	(*ObjectsAt)(nil),             // 42: mobula.v1.ObjectsAt
-	(*Reborrow)(nil),              // 43: mobula.v1.Reborrow
-	(*ActorLocation)(nil),         // 44: mobula.v1.ActorLocation
-	(*PeerAddress)(nil),           // 45: mobula.v1.PeerAddress
-	(*ServedModule)(nil),          // 46: mobula.v1.ServedModule
-	(*OfferCode)(nil),             // 47: mobula.v1.OfferCode
-	(*StateCall)(nil),             // 48: mobula.v1.StateCall
-	(*CreatePlacementGroup)(nil),  // 49: mobula.v1.CreatePlacementGroup
-	(*Bundle)(nil),                // 50: mobula.v1.Bundle
-	(*RemovePlacementGroup)(nil),  // 51: mobula.v1.RemovePlacementGroup
-	(*ListPlacementGroups)(nil),   // 52: mobula.v1.ListPlacementGroups
-	(*PlacementGroupInfo)(nil),    // 53: mobula.v1.PlacementGroupInfo
-	(*ListNamedActors)(nil),       // 54: mobula.v1.ListNamedActors
-	(*NamedActor)(nil),            // 55: mobula.v1.NamedActor
-	(*GetActor)(nil),              // 56: mobula.v1.GetActor
-	(*KeyValue)(nil),              // 57: mobula.v1.KeyValue
-	(*ResourcesQuery)(nil),        // 58: mobula.v1.ResourcesQuery
-	(*StartPermit)(nil),           // 59: mobula.v1.StartPermit
-	(*ExplainTask)(nil),           // 60: mobula.v1.ExplainTask
-	(*Reply)(nil),                 // 61: mobula.v1.Reply
-	(*ActorFound)(nil),            // 62: mobula.v1.ActorFound
-	(*KeyValueEntry)(nil),         // 63: mobula.v1.KeyValueEntry
-	(*Segment)(nil),               // 64: mobula.v1.Segment
-	(*GrantRequest)(nil),          // 65: mobula.v1.GrantRequest
-	(*Grant)(nil),                 // 66: mobula.v1.Grant
-	(*Freed)(nil),                 // 67: mobula.v1.Freed
-	(*Unpin)(nil),                 // 68: mobula.v1.Unpin
-	(*SegmentGone)(nil),           // 69: mobula.v1.SegmentGone
-	(*Collect)(nil),               // 70: mobula.v1.Collect
-	(*Execute)(nil),               // 71: mobula.v1.Execute
-	(*CallOrigin)(nil),            // 72: mobula.v1.CallOrigin
-	(*Checkpoint)(nil),            // 73: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 74: mobula.v1.Done
-	(*Yield)(nil),                 // 75: mobula.v1.Yield
-	(*Consumed)(nil),              // 76: mobula.v1.Consumed
-	(*Blocked)(nil),               // 77: mobula.v1.Blocked
-	(*Awaited)(nil),               // 78: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 79: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 80: mobula.v1.Revoke
-	(*Revoked)(nil),               // 81: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 82: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 83: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 84: mobula.v1.Exit
-	nil,                           // 85: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 86: mobula.v1.HoldSummary.HoldersEntry
-	nil,                           // 87: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 88: mobula.v1.Bundle.LabelSelectorEntry
-	nil,                           // 89: mobula.v1.Bundle.NodeResourcesEntry
-	nil,                           // 90: mobula.v1.Reply.TotalEntry
-	nil,                           // 91: mobula.v1.Reply.AvailableEntry
-	nil,                           // 92: mobula.v1.Reply.NodeLabelsEntry
-	nil,                           // 93: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 94: mobula.v1.Language
-	(*ErrorValue)(nil),            // 95: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 96: mobula.v1.RefArg
-	(*Block)(nil),                 // 97: mobula.v1.Block
-	(*CheckpointVersion)(nil),     // 98: mobula.v1.CheckpointVersion
-	(*Template)(nil),              // 99: mobula.v1.Template
-	(*ResolvedArg)(nil),           // 100: mobula.v1.ResolvedArg
+	(*CopyProgram)(nil),           // 35: mobula.v1.CopyProgram
+	(*PeerAnswer)(nil),            // 36: mobula.v1.PeerAnswer
+	(*TakeOver)(nil),              // 37: mobula.v1.TakeOver
+	(*ReplaceOrphan)(nil),         // 38: mobula.v1.ReplaceOrphan
+	(*SummarizeHolds)(nil),        // 39: mobula.v1.SummarizeHolds
+	(*HoldSummary)(nil),           // 40: mobula.v1.HoldSummary
+	(*Suspect)(nil),               // 41: mobula.v1.Suspect
+	(*RenewHolds)(nil),            // 42: mobula.v1.RenewHolds
+	(*ObjectsAt)(nil),             // 43: mobula.v1.ObjectsAt
+	(*Reborrow)(nil),              // 44: mobula.v1.Reborrow
+	(*ActorLocation)(nil),         // 45: mobula.v1.ActorLocation
+	(*PeerAddress)(nil),           // 46: mobula.v1.PeerAddress
+	(*ServedModule)(nil),          // 47: mobula.v1.ServedModule
+	(*OfferCode)(nil),             // 48: mobula.v1.OfferCode
+	(*StateCall)(nil),             // 49: mobula.v1.StateCall
+	(*CreatePlacementGroup)(nil),  // 50: mobula.v1.CreatePlacementGroup
+	(*Bundle)(nil),                // 51: mobula.v1.Bundle
+	(*RemovePlacementGroup)(nil),  // 52: mobula.v1.RemovePlacementGroup
+	(*ListPlacementGroups)(nil),   // 53: mobula.v1.ListPlacementGroups
+	(*PlacementGroupInfo)(nil),    // 54: mobula.v1.PlacementGroupInfo
+	(*ListNamedActors)(nil),       // 55: mobula.v1.ListNamedActors
+	(*NamedActor)(nil),            // 56: mobula.v1.NamedActor
+	(*GetActor)(nil),              // 57: mobula.v1.GetActor
+	(*KeyValue)(nil),              // 58: mobula.v1.KeyValue
+	(*ResourcesQuery)(nil),        // 59: mobula.v1.ResourcesQuery
+	(*StartPermit)(nil),           // 60: mobula.v1.StartPermit
+	(*ExplainTask)(nil),           // 61: mobula.v1.ExplainTask
+	(*Reply)(nil),                 // 62: mobula.v1.Reply
+	(*ActorFound)(nil),            // 63: mobula.v1.ActorFound
+	(*KeyValueEntry)(nil),         // 64: mobula.v1.KeyValueEntry
+	(*Segment)(nil),               // 65: mobula.v1.Segment
+	(*GrantRequest)(nil),          // 66: mobula.v1.GrantRequest
+	(*Grant)(nil),                 // 67: mobula.v1.Grant
+	(*Freed)(nil),                 // 68: mobula.v1.Freed
+	(*Unpin)(nil),                 // 69: mobula.v1.Unpin
+	(*SegmentGone)(nil),           // 70: mobula.v1.SegmentGone
+	(*Collect)(nil),               // 71: mobula.v1.Collect
+	(*Execute)(nil),               // 72: mobula.v1.Execute
+	(*CallOrigin)(nil),            // 73: mobula.v1.CallOrigin
+	(*Checkpoint)(nil),            // 74: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 75: mobula.v1.Done
+	(*Yield)(nil),                 // 76: mobula.v1.Yield
+	(*Consumed)(nil),              // 77: mobula.v1.Consumed
+	(*Blocked)(nil),               // 78: mobula.v1.Blocked
+	(*Awaited)(nil),               // 79: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 80: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 81: mobula.v1.Revoke
+	(*Revoked)(nil),               // 82: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 83: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 84: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 85: mobula.v1.Exit
+	nil,                           // 86: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 87: mobula.v1.HoldSummary.HoldersEntry
+	nil,                           // 88: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 89: mobula.v1.Bundle.LabelSelectorEntry
+	nil,                           // 90: mobula.v1.Bundle.NodeResourcesEntry
+	nil,                           // 91: mobula.v1.Reply.TotalEntry
+	nil,                           // 92: mobula.v1.Reply.AvailableEntry
+	nil,                           // 93: mobula.v1.Reply.NodeLabelsEntry
+	nil,                           // 94: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 95: mobula.v1.Language
+	(*ErrorValue)(nil),            // 96: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 97: mobula.v1.RefArg
+	(*Block)(nil),                 // 98: mobula.v1.Block
+	(*CheckpointVersion)(nil),     // 99: mobula.v1.CheckpointVersion
+	(*Template)(nil),              // 100: mobula.v1.Template
+	(*ResolvedArg)(nil),           // 101: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,   // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	94,  // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	95,  // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
 	12,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	85,  // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	86,  // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
 	14,  // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	95,  // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	95,  // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	96,  // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	96,  // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	96,  // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	97,  // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	20,  // 8: mobula.v1.Submit.attempts:type_name -> mobula.v1.TaskAttempts
-	72,  // 9: mobula.v1.Submit.origin:type_name -> mobula.v1.CallOrigin
+	73,  // 9: mobula.v1.Submit.origin:type_name -> mobula.v1.CallOrigin
 	2,   // 10: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	95,  // 11: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	96,  // 11: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
 	6,   // 12: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
 	4,   // 13: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
 	7,   // 14: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
 	8,   // 15: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
-	42,  // 16: mobula.v1.Notice.owner:type_name -> mobula.v1.ObjectsAt
-	56,  // 17: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	57,  // 18: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	58,  // 19: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	60,  // 20: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	48,  // 21: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	49,  // 22: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	51,  // 23: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	52,  // 24: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	54,  // 25: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	46,  // 26: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	59,  // 27: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
-	47,  // 28: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	43,  // 29: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	41,  // 30: mobula.v1.Query.renew_holds:type_name -> mobula.v1.RenewHolds
-	97,  // 31: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	43,  // 16: mobula.v1.Notice.owner:type_name -> mobula.v1.ObjectsAt
+	57,  // 17: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	58,  // 18: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	59,  // 19: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	61,  // 20: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	49,  // 21: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	50,  // 22: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	52,  // 23: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	53,  // 24: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	55,  // 25: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	47,  // 26: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	60,  // 27: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
+	48,  // 28: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	44,  // 29: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	42,  // 30: mobula.v1.Query.renew_holds:type_name -> mobula.v1.RenewHolds
+	98,  // 31: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
 	33,  // 32: mobula.v1.Query.peer:type_name -> mobula.v1.PeerRequest
 	20,  // 33: mobula.v1.PeerRequest.announce_retry:type_name -> mobula.v1.TaskAttempts
-	36,  // 34: mobula.v1.PeerRequest.take_over:type_name -> mobula.v1.TakeOver
-	37,  // 35: mobula.v1.PeerRequest.replace_orphan:type_name -> mobula.v1.ReplaceOrphan
-	38,  // 36: mobula.v1.PeerRequest.summarize_holds:type_name -> mobula.v1.SummarizeHolds
+	37,  // 34: mobula.v1.PeerRequest.take_over:type_name -> mobula.v1.TakeOver
+	38,  // 35: mobula.v1.PeerRequest.replace_orphan:type_name -> mobula.v1.ReplaceOrphan
+	39,  // 36: mobula.v1.PeerRequest.summarize_holds:type_name -> mobula.v1.SummarizeHolds
 	34,  // 37: mobula.v1.PeerRequest.copy_checkpoint:type_name -> mobula.v1.CopyCheckpoint
-	98,  // 38: mobula.v1.CopyCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
-	3,   // 39: mobula.v1.PeerAnswer.name_outcome:type_name -> mobula.v1.NameOutcome
-	45,  // 40: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
-	40,  // 41: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
-	86,  // 42: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
-	45,  // 43: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
-	9,   // 44: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
-	45,  // 45: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
-	50,  // 46: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	5,   // 47: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	87,  // 48: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	88,  // 49: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	89,  // 50: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	5,   // 51: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	10,  // 52: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	50,  // 53: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	11,  // 54: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	95,  // 55: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	62,  // 56: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	63,  // 57: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	90,  // 58: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	91,  // 59: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	53,  // 60: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	55,  // 61: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	92,  // 62: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	42,  // 63: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
-	44,  // 64: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
-	35,  // 65: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
-	99,  // 66: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	95,  // 67: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	97,  // 68: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	100, // 69: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	93,  // 70: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	100, // 71: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	98,  // 72: mobula.v1.Checkpoint.version:type_name -> mobula.v1.CheckpointVersion
-	78,  // 73: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	78,  // 74: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	95,  // 75: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	76,  // [76:76] is the sub-list for method output_type
-	76,  // [76:76] is the sub-list for method input_type
-	76,  // [76:76] is the sub-list for extension type_name
-	76,  // [76:76] is the sub-list for extension extendee
-	0,   // [0:76] is the sub-list for field type_name
+	35,  // 38: mobula.v1.PeerRequest.copy_program:type_name -> mobula.v1.CopyProgram
+	99,  // 39: mobula.v1.CopyCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
+	3,   // 40: mobula.v1.PeerAnswer.name_outcome:type_name -> mobula.v1.NameOutcome
+	46,  // 41: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
+	41,  // 42: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
+	87,  // 43: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
+	46,  // 44: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
+	9,   // 45: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
+	46,  // 46: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
+	51,  // 47: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	5,   // 48: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	88,  // 49: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	89,  // 50: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	90,  // 51: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	5,   // 52: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	10,  // 53: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	51,  // 54: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	11,  // 55: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	96,  // 56: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	63,  // 57: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	64,  // 58: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	91,  // 59: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	92,  // 60: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	54,  // 61: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	56,  // 62: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	93,  // 63: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	43,  // 64: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
+	45,  // 65: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
+	36,  // 66: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
+	100, // 67: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	96,  // 68: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	98,  // 69: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	101, // 70: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	94,  // 71: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	101, // 72: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	99,  // 73: mobula.v1.Checkpoint.version:type_name -> mobula.v1.CheckpointVersion
+	79,  // 74: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	79,  // 75: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	96,  // 76: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	77,  // [77:77] is the sub-list for method output_type
+	77,  // [77:77] is the sub-list for method input_type
+	77,  // [77:77] is the sub-list for extension type_name
+	77,  // [77:77] is the sub-list for extension extendee
+	0,   // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -8667,6 +8745,7 @@ func file_mobula_v1_session_proto_init() {
 		(*PeerRequest_ReplaceOrphan)(nil),
 		(*PeerRequest_SummarizeHolds)(nil),
 		(*PeerRequest_CopyCheckpoint)(nil),
+		(*PeerRequest_CopyProgram)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -8674,7 +8753,7 @@ func file_mobula_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
 			NumEnums:      12,
-			NumMessages:   82,
+			NumMessages:   83,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -703,7 +703,7 @@ class Query(_message.Message):
     def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., renew_holds: _Optional[_Union[RenewHolds, _Mapping]] = ..., link_closed: _Optional[bytes] = ..., reattach_actor: _Optional[bytes] = ..., locate_actor: _Optional[bytes] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., peer: _Optional[_Union[PeerRequest, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
 
 class PeerRequest(_message.Message):
-    __slots__ = ("announce_retry", "keep_actor_spec", "release_actor_spec", "actor_for_reconstruction", "take_over", "mark_orphan", "group_in_use", "replace_orphan", "summarize_holds", "copy_checkpoint")
+    __slots__ = ("announce_retry", "keep_actor_spec", "release_actor_spec", "actor_for_reconstruction", "take_over", "mark_orphan", "group_in_use", "replace_orphan", "summarize_holds", "copy_checkpoint", "copy_program")
     ANNOUNCE_RETRY_FIELD_NUMBER: _ClassVar[int]
     KEEP_ACTOR_SPEC_FIELD_NUMBER: _ClassVar[int]
     RELEASE_ACTOR_SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -714,6 +714,7 @@ class PeerRequest(_message.Message):
     REPLACE_ORPHAN_FIELD_NUMBER: _ClassVar[int]
     SUMMARIZE_HOLDS_FIELD_NUMBER: _ClassVar[int]
     COPY_CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
+    COPY_PROGRAM_FIELD_NUMBER: _ClassVar[int]
     announce_retry: TaskAttempts
     keep_actor_spec: bytes
     release_actor_spec: bytes
@@ -724,7 +725,8 @@ class PeerRequest(_message.Message):
     replace_orphan: ReplaceOrphan
     summarize_holds: SummarizeHolds
     copy_checkpoint: CopyCheckpoint
-    def __init__(self, announce_retry: _Optional[_Union[TaskAttempts, _Mapping]] = ..., keep_actor_spec: _Optional[bytes] = ..., release_actor_spec: _Optional[bytes] = ..., actor_for_reconstruction: _Optional[bytes] = ..., take_over: _Optional[_Union[TakeOver, _Mapping]] = ..., mark_orphan: _Optional[bytes] = ..., group_in_use: _Optional[bytes] = ..., replace_orphan: _Optional[_Union[ReplaceOrphan, _Mapping]] = ..., summarize_holds: _Optional[_Union[SummarizeHolds, _Mapping]] = ..., copy_checkpoint: _Optional[_Union[CopyCheckpoint, _Mapping]] = ...) -> None: ...
+    copy_program: CopyProgram
+    def __init__(self, announce_retry: _Optional[_Union[TaskAttempts, _Mapping]] = ..., keep_actor_spec: _Optional[bytes] = ..., release_actor_spec: _Optional[bytes] = ..., actor_for_reconstruction: _Optional[bytes] = ..., take_over: _Optional[_Union[TakeOver, _Mapping]] = ..., mark_orphan: _Optional[bytes] = ..., group_in_use: _Optional[bytes] = ..., replace_orphan: _Optional[_Union[ReplaceOrphan, _Mapping]] = ..., summarize_holds: _Optional[_Union[SummarizeHolds, _Mapping]] = ..., copy_checkpoint: _Optional[_Union[CopyCheckpoint, _Mapping]] = ..., copy_program: _Optional[_Union[CopyProgram, _Mapping]] = ...) -> None: ...
 
 class CopyCheckpoint(_message.Message):
     __slots__ = ("actor_id", "version", "size", "digest", "address")
@@ -739,6 +741,14 @@ class CopyCheckpoint(_message.Message):
     digest: bytes
     address: str
     def __init__(self, actor_id: _Optional[bytes] = ..., version: _Optional[_Union[_task_pb2.CheckpointVersion, _Mapping]] = ..., size: _Optional[int] = ..., digest: _Optional[bytes] = ..., address: _Optional[str] = ...) -> None: ...
+
+class CopyProgram(_message.Message):
+    __slots__ = ("digest", "address")
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    digest: bytes
+    address: str
+    def __init__(self, digest: _Optional[bytes] = ..., address: _Optional[str] = ...) -> None: ...
 
 class PeerAnswer(_message.Message):
     __slots__ = ("actor_id", "group_unused", "name_outcome", "summary")
