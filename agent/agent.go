@@ -10,6 +10,7 @@
 //	api.sock       the gRPC socket for the state of the node and for the control plane
 //	runtime/       directories and modules that jobs have sent to their workers since the node started
 //	programs/      the Go programs of restorable actors; only on a persistent node
+//	checkpoints/   the large states of actors
 //	metrics/       the metrics of programs, while metrics are served; see package metrics
 //	dashboard.json the dashboard's address and tokens, while it is served; see package dashboard
 //	logs/          the node's log (node.log) and worker output; see package logdir

@@ -51,7 +51,7 @@ const DefaultPort = transport.DefaultPort
 
 // Every node of a cluster has these labels. The role is "head" for a server and "member" otherwise. The address is the
 // host that other nodes dial.
-const roleLabel, addressLabel = "mobula.dev/role", "mobula.dev/address"
+const roleLabel, addressLabel = kernel.RoleLabel, "mobula.dev/address"
 
 // cluster implements agent.Cluster.
 type cluster struct {
@@ -298,9 +298,10 @@ func (c *cluster) NewNode(cfg kernel.Config) (*service.Node, error) {
 	maps.Copy(labels, cfg.Labels)
 	labels[roleLabel], labels[addressLabel] = "member", hostOf(c.address)
 	if c.server != nil {
-		labels[roleLabel] = "head"
+		labels[roleLabel] = kernel.ServerRole
 	}
 	cfg.Network, cfg.NetworkAddress, cfg.Labels, cfg.ClusterID = c, c.address, labels, c.identity.ClusterID()
+	cfg.CountServers = func() int { return len(c.control.Voters()) }
 	heartbeat.Configure(&cfg, c.lease)
 	node, err := clusternode.New(cfg)
 	if err != nil {

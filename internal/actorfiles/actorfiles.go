@@ -1,7 +1,8 @@
-// Package actorfiles names the files in a node's directory that actors need for a restart. A backup does not have them.
+// Package actorfiles names the files in a node's directory that actors need for a restart.
 package actorfiles
 
 import (
+	"encoding/hex"
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -18,3 +19,11 @@ const (
 func CheckpointName(actor []byte, version *mobulav1.CheckpointVersion) string {
 	return fmt.Sprintf("%x-%d-%d.v1", actor, version.GetIncarnation(), version.GetSequence())
 }
+
+// CheckpointPath returns the path of that file in a node's directory.
+func CheckpointPath(actor []byte, version *mobulav1.CheckpointVersion) string {
+	return Checkpoints + "/" + CheckpointName(actor, version)
+}
+
+// ProgramPath returns the path of a program in a node's directory.
+func ProgramPath(digest []byte) string { return Programs + "/" + hex.EncodeToString(digest) }

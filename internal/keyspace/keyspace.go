@@ -15,6 +15,9 @@ const (
 	// Uploads has a key NAME/ACTOR while a node stores the parts of NAME in Snapshots, and no spec names them yet. The
 	// value is that node, a mobulav1.NodeRef.
 	Uploads = "mobula.dev/detached-uploads"
+	// BackupHolds has the paths of the files of actors that running backups need. A key without a value stands for all
+	// files.
+	BackupHolds = "mobula.dev/backup-holds"
 	// DetachedGroups is where version 0.2.0 and earlier have kept detached placement groups. The control plane converts
 	// its keys into records.
 	DetachedGroups = "mobula.dev/detached-groups"
@@ -56,7 +59,7 @@ func IsReserved(namespace string) bool { return strings.HasPrefix(namespace, Pre
 func IsInternal(namespace string) bool {
 	switch namespace {
 	case RestorableActors, Snapshots, Uploads, DetachedGroups, Fences, GroupNames, JoinTokens, Submissions,
-		SubmissionPackages, SubmissionOrigin, APITokens, AutoscalerStatus:
+		SubmissionPackages, SubmissionOrigin, APITokens, AutoscalerStatus, BackupHolds:
 		return true
 	default:
 		return false

@@ -64,6 +64,8 @@ func (c eventPort) onRequest(s *kernel.Session, q *mobulav1.Query, r *mobulav1.R
 		c.orphanQueries.onReplace(s, q, r)
 	case *mobulav1.PeerRequest_CopyCheckpoint:
 		c.CheckpointFiles.Copier.OnRequest(s, q, r)
+	case *mobulav1.PeerRequest_CopyProgram:
+		c.CheckpointFiles.Programs.OnRequest(s, q, r)
 	case *mobulav1.PeerRequest_SummarizeHolds:
 		c.unreachable.onQuery(s, q, r)
 	default:

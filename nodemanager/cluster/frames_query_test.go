@@ -86,6 +86,8 @@ func requestCases() map[string]requestCase {
 			kernel.MustEncode(&mobulav1.SummarizeHolds{Path: [][]byte{x}}), requestCase{refusal: unavailable})
 		add("copy_checkpoint", name+" actor", kernel.MustEncode(&mobulav1.CopyCheckpoint{ActorId: x, Size: 1 << 40}),
 			requestCase{refusal: unavailable})
+		add("copy_program", name+" digest", kernel.MustEncode(&mobulav1.CopyProgram{Digest: x}),
+			requestCase{refusal: unavailable})
 		add("take_over", name+" job", kernel.MustEncode(&mobulav1.TakeOver{
 			JobId: x, Lost: []*mobulav1.PeerAddress{{NodeId: unknown}},
 		}), requestCase{refusal: invalid})

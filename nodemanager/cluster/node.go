@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/mobula-dev/mobula/internal/backupfiles"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/checkpointfiles"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
@@ -79,6 +80,7 @@ func newComponents(core service.Components, clients service.ClientRoutes) *Compo
 	c.Forwarding = forward.New(k, o, core.Observation, x, c.Peers, c.Remote)
 	c.Recovery = recovery.New(k, o, w, x, c.Peers, c.Remote, c.Forwarding, c.onNodeRecord)
 	c.CheckpointFiles = checkpointfiles.New(k, c.Peers, c.Remote)
+	c.Recovery.RestorableFiles.Connect(c.CheckpointFiles.Programs, c.CheckpointFiles.Holds)
 	c.Remote.Connect(c.Forwarding.Reconstruction, c.Forwarding.Spillback, c.Recovery.Renewer)
 	c.unreachable = &unreachableSearch{
 		Shared: k.Shared, queries: k.Queries, orphans: x.Orphans, reclaimer: x.Reclaimer, peers: c.Peers.Links,
@@ -105,6 +107,9 @@ func (c *Components) open() error {
 
 // Membership returns what the node offers to the sender of its heartbeats.
 func (n *Node) Membership() Membership { return Membership{n.parts} }
+
+// ActorFiles returns the source from which a backup gets the files of actors.
+func (n *Node) ActorFiles() backupfiles.Source { return n.parts.CheckpointFiles.Backups }
 
 // ServeNode serves a connection from another node until it closes. The node must have a Network.
 func (n *Node) ServeNode(nc net.Conn, from id.Node, protocol string) error {
@@ -139,6 +144,8 @@ func (c *Components) transferSource(ctx context.Context, key transfer.Key) (tran
 		return c.Kernel.Artifacts.OpenSnapshot(key)
 	case transfer.KindCheckpoint:
 		return c.CheckpointFiles.Copier.Open(key)
+	case transfer.KindProgram:
+		return c.CheckpointFiles.Programs.Open(key)
 	case transfer.KindObject:
 	}
 	return c.Remote.Locations.AwaitSource(ctx, key)

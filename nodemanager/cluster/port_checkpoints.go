@@ -21,7 +21,10 @@ func (c checkpointPort) ProvideRefs(s *kernel.Session, state *mobulav1.Checkpoin
 }
 
 func (c checkpointPort) AwaitSpec(ctx context.Context, a *kernel.Actor) error {
-	return c.Recovery.Checkpoints.AwaitSpec(ctx, a)
+	if err := c.Recovery.Checkpoints.AwaitSpec(ctx, a); err != nil {
+		return err
+	}
+	return c.Recovery.RestorableFiles.AwaitProgram(ctx, a)
 }
 
 func (c checkpointPort) Copy(ctx context.Context, aid id.Actor, oid id.Object, state *mobulav1.CheckpointState) error {
@@ -47,6 +50,7 @@ func (c *Components) onNodeRecord(node id.Node, r *mobulav1.NodeRecord) {
 	if !c.CheckpointFiles.Nodes.OnRecord(node, r) {
 		return
 	}
+	c.CheckpointFiles.Repairer.Wake()
 	if c.Checkpoints.Committer.OnNodesChanged(); r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE {
 		c.Recovery.Checkpoints.OnNodeJoined()
 	}

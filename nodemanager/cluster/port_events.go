@@ -153,6 +153,10 @@ func (c eventPort) Start() {
 		c.Loop.GoBackground(c.Peers.Prober.Run)
 		c.Loop.GoBackground(c.unreachable.watchOrphans)
 		c.Loop.GoBackground(c.unreachable.watchIdleActors)
+		c.Loop.GoBackground(c.CheckpointFiles.Repairer.Run)
+	}
+	if c.Config.IsServer() {
+		c.Loop.GoBackground(c.Recovery.RestorableFiles.CollectPrograms)
 	}
 	if kernel.KeepsDetached(c.Shared) {
 		c.Loop.GoBackground(c.Forwarding.GroupDirectory.Run)

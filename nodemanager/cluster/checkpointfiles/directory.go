@@ -59,6 +59,11 @@ func (d directory) Open(name string) (transfer.Source, error) {
 	if err != nil {
 		return transfer.Source{}, err
 	}
+	return sourceOf(f)
+}
+
+// sourceOf returns a source that closes the file.
+func sourceOf(f *os.File) (transfer.Source, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return transfer.Source{}, errors.Join(err, f.Close())

@@ -30,11 +30,10 @@ func TestAStoredFileIsFoundAndCheckedAgainstItsDigest(t *testing.T) {
 		t.Errorf("the name %s stands for %v", names[0], parsed)
 	}
 	digest, _ := hex.DecodeString("1f515d206ee3c859dc87257490d473b770e66b7726dd6df122bf6c92b16ca0d7")
-	data := make([]byte, 131)
-	if err := cp.readOwn(f, data, digest); err != nil {
-		t.Error(err)
+	if data, err := cp.readOwn(f, digest); err != nil || len(data) != 131 {
+		t.Errorf("the file has %d bytes: %v", len(data), err)
 	}
-	if err := cp.readOwn(f, data, make([]byte, sha256.Size)); !errors.Is(err, errDamaged) {
+	if _, err := cp.readOwn(f, make([]byte, sha256.Size)); !errors.Is(err, errDamaged) {
 		t.Errorf("a file with another digest is read with the error %v", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/actorfiles"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/system/transfer"
 )
 
@@ -18,6 +19,8 @@ type file struct {
 }
 
 func (f file) name() string { return actorfiles.CheckpointName(f.actor[:], f.version) }
+
+func (f file) path() string { return actorfiles.CheckpointPath(f.actor[:], f.version) }
 
 // parseName reverses name.
 func parseName(name string) (f file, ok bool) {
@@ -35,4 +38,16 @@ func (f file) key() transfer.Key {
 	key := transfer.Key{Kind: transfer.KindCheckpoint}
 	binary.LittleEndian.PutUint32(key.ID[copy(key.ID[:], f.actor[:]):], crc32.ChecksumIEEE([]byte(f.name())))
 	return key
+}
+
+// wanted describes the file to a fetcher.
+func (f file) wanted(size uint64, digest []byte) wantedFile {
+	return wantedFile{path: f.path(), key: f.key(), size: int64(min(size, kernel.CheckpointBytesMax)), digest: digest}
+}
+
+// request asks another node to copy the file from the node at an address.
+func (f file) request(size uint64, digest []byte, address string) *mobulav1.PeerRequest {
+	return &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_CopyCheckpoint{CopyCheckpoint: &mobulav1.CopyCheckpoint{
+		ActorId: f.actor[:], Version: f.version, Size: size, Digest: digest, Address: address,
+	}}}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/actorfiles"
 	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
@@ -37,15 +38,30 @@ const (
 	// collectDelay is how long after the death of a restorable actor its files are deleted. A program that deploys a
 	// new version may use them again.
 	collectDelay = 10 * time.Second
+	// programInterval is the time between two collections on a server that keeps programs. It does not learn of the
+	// deaths of their actors.
+	programInterval = 5 * time.Minute // limits.md: programSweep
 )
 
 // errLacksFile means that this node cannot restart a restorable actor, because it lacks one of the actor's files.
 var errLacksFile = errors.New("a file is missing")
 
-// RestorableFiles keeps the files that restorable actors need. A Go program is kept in the directories of the nodes
-// that have owned or run the actor. A snapshot, such as a working_dir, is stored in the control plane. Its archive is
-// split over keys that are named SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and lists the names of
-// those parts. Large code and arguments are stored and deleted in the same way (see largeInputs).
+// ProgramCopier copies programs to the servers. Copy returns nil once a majority of them has a program that this node
+// keeps. It runs without the lock.
+type ProgramCopier interface {
+	Copy(ctx context.Context, digest []byte) error
+}
+
+// BackupHolds knows the files that running backups need. Held runs without the lock, after the records were read that
+// make a file obsolete.
+type BackupHolds interface {
+	Held(ctx context.Context) (func(path string) bool, error)
+}
+
+// RestorableFiles keeps the files that restorable actors need. A Go program is kept in the directories of the servers,
+// and of the nodes that have owned or run the actor. A snapshot, such as a working_dir, is stored in the control plane.
+// Its archive is split over keys that are named SNAPSHOT/DIGEST/NUMBER. The index key SNAPSHOT is written last, and
+// lists the names of those parts. Large code and arguments are stored and deleted in the same way (see largeInputs).
 //
 // A snapshot that no spec needs is deleted. That is safe while another node stores an actor with the same snapshot,
 // because that node writes the spec first and then changes the version of the index. The deletion requires the versions
@@ -59,10 +75,17 @@ type RestorableFiles struct {
 	artifacts *artifact.Cache
 	jobs      *kernel.JobTable
 	workers   *workers.Table
+	programs  ProgramCopier
+	holds     BackupHolds
 
 	collecting bool // a collection is scheduled
 	// turn is full while a goroutine stores parts, so that actors with the same snapshot or code upload it once.
 	turn chan struct{}
+}
+
+// Connect supplies the components that are created later.
+func (rf *RestorableFiles) Connect(programs ProgramCopier, holds BackupHolds) {
+	rf.programs, rf.holds = programs, holds
 }
 
 // takeTurn waits until no other goroutine stores parts. If it succeeds, the caller must call endTurn.
@@ -77,21 +100,52 @@ func (rf *RestorableFiles) takeTurn(ctx context.Context) error {
 
 func (rf *RestorableFiles) endTurn() { <-rf.turn }
 
-// keepProgram writes the Go program of a job to the node's directory. It does nothing for other jobs.
+// keepProgram writes the Go program of a job to the directories of this node and of the servers. It does nothing for
+// other jobs. If the servers take too long, they get the program later.
 func (rf *RestorableFiles) keepProgram(j *kernel.Job, hello *mobulav1.Hello) {
 	if !rf.Config.Persistent || !hello.GetSendsExecutable() {
 		return
 	}
-	src, err := rf.jobs.ExecutableSource(j.ID, artifact.ProgramKey{})
-	if err != nil {
-		return // The job has ended, so its actors are dead.
+	ctx, cancel := context.WithTimeout(rf.Ctx, rf.Limits.Answer)
+	defer cancel()
+	if err := rf.storeProgram(ctx, j); err != nil && rf.Ctx.Err() == nil {
+		rf.Log.Warn("cannot store the program of a detached actor", "program", j.Program, "error", err)
 	}
-	defer src.Close()
-	if err := rf.artifacts.KeepProgram(j.Code.Digest(),
-		io.NewSectionReader(src.File, src.Offset, src.Size)); err != nil {
-		rf.Log.Warn("cannot keep the program of a detached actor for the next start of this node", "program",
-			j.Program, "error", err)
+}
+
+// AwaitProgram returns nil once a majority of the servers has the Go program of a detached actor, if it has one.
+func (rf *RestorableFiles) AwaitProgram(ctx context.Context, a *kernel.Actor) error {
+	var j *kernel.Job
+	rf.Loop.Locked(func() {
+		if rf.Config.Persistent && a.Job.HasProgram() {
+			j = a.Job
+		}
+	})
+	if j == nil {
+		return nil
 	}
+	return rf.storeProgram(ctx, j)
+}
+
+func (rf *RestorableFiles) storeProgram(ctx context.Context, j *kernel.Job) error {
+	digest := j.Code.Digest()
+	if len(digest) == 0 {
+		return nil // The job has ended, so its actors are dead.
+	}
+	if !rf.artifacts.RenewKeptProgram(digest) {
+		src, err := rf.jobs.ExecutableSource(j.ID, artifact.ProgramKey{})
+		if err != nil {
+			return nil //nolint:nilerr // The job has ended meanwhile.
+		}
+		defer src.Close()
+		if err := rf.artifacts.KeepProgram(digest, io.NewSectionReader(src.File, src.Offset, src.Size)); err != nil {
+			return fmt.Errorf("write its program: %w", err)
+		}
+	}
+	if err := rf.programs.Copy(ctx, digest); err != nil {
+		return fmt.Errorf("copy its program: %w", err)
+	}
+	return nil
 }
 
 // storeSnapshots stores the snapshots of a runtime environment in the control plane. The spec that needs them must have
@@ -328,5 +382,39 @@ func (rf *RestorableFiles) collect(ctx context.Context, before time.Time) error 
 	if !rf.Config.Persistent {
 		return nil
 	}
+	return rf.dropPrograms(ctx, needed, before)
+}
+
+// dropPrograms deletes the programs that were kept before a time, unless they are needed or a backup holds them.
+func (rf *RestorableFiles) dropPrograms(ctx context.Context, needed map[string]bool, before time.Time) error {
+	digests, err := rf.artifacts.KeptPrograms()
+	if err != nil {
+		return err
+	}
+	if len(digests) > 0 {
+		held, err := rf.holds.Held(ctx)
+		if err != nil {
+			return err
+		}
+		for _, digest := range digests {
+			if held(actorfiles.ProgramPath(digest)) {
+				needed[hex.EncodeToString(digest)] = true
+			}
+		}
+	}
 	return rf.artifacts.DropKeptPrograms(needed, before)
+}
+
+// CollectPrograms schedules collections while this node keeps programs, until it closes.
+func (rf *RestorableFiles) CollectPrograms() {
+	for tick := time.Tick(programInterval); ; {
+		select {
+		case <-rf.Ctx.Done():
+			return
+		case <-tick:
+		}
+		if digests, _ := rf.artifacts.KeptPrograms(); len(digests) > 0 { // The next write reports a bad folder.
+			rf.Loop.Locked(rf.CollectLater)
+		}
+	}
 }

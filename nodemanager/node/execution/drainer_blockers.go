@@ -71,7 +71,8 @@ func (b *drainBlockers) describe() (lines []string) {
 	}
 	lines = append(lines, slices.Sorted(slices.Values(b.actors))[:min(len(b.actors), blockingActorsMax)]...)
 	add(len(b.actors)-blockingActorsMax, "more actor", "more actors")
-	add(b.checkpoints, "checkpoint that no other node has yet", "checkpoints that no other node has yet")
+	add(b.checkpoints, "checkpoint or program that is still being copied",
+		"checkpoints or programs that are still being copied")
 	add(b.calls, "actor call", "actor calls")
 	return lines
 }

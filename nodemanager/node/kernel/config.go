@@ -42,6 +42,9 @@ type Config struct {
 	// cluster.
 	Network        Network
 	NetworkAddress string
+	// CountServers returns how many servers the control plane has, or 0 if that is not known. It does not block, and
+	// may be nil.
+	CountServers func() int
 	// HeartbeatInterval is the time between the heartbeats of the cluster's nodes. It is 0 if nodes send none.
 	HeartbeatInterval time.Duration
 	// ExtraLease is the time by which the node's lease exceeds the shortest lease. It is added to each timeout that
@@ -199,7 +202,12 @@ const (
 	NodeIDLabel = "mobula.dev/node-id"
 	// RayNodeIDLabel is Ray's name for NodeIDLabel.
 	RayNodeIDLabel = "ray.io/node-id"
+	// RoleLabel is a label of every node of a cluster. Its value is ServerRole if the node runs the control plane.
+	RoleLabel, ServerRole = "mobula.dev/role", "head"
 )
+
+// IsServer reports whether the node is in a cluster, and runs its control plane.
+func (c *Config) IsServer() bool { return c.Network != nil && c.Labels[RoleLabel] == ServerRole }
 
 // nodeLabels returns the configured labels of a node, together with the labels that every node has.
 func nodeLabels(cfg Config) map[string]string {

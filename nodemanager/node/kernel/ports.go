@@ -219,14 +219,14 @@ type CheckpointPort interface {
 	ProvideRefs(s *Session, state *mobulav1.CheckpointState)
 	// AwaitSpec returns nil once another node could run the constructor of a detached actor. It runs without the lock.
 	AwaitSpec(ctx context.Context, a *Actor) error
-	// Copy writes the bytes of a large state, which an object has, to the disks of this node and of another one. It
-	// adds their digest and their places to the state. It runs without the lock.
+	// Copy writes the bytes of a large state, which an object has, to the disks of this node and of a majority of the
+	// servers. It adds their digest and their places to the state. It runs without the lock.
 	Copy(ctx context.Context, aid id.Actor, oid id.Object, state *mobulav1.CheckpointState) error
 	// Load puts those bytes into the object store under a new id. It runs without the lock.
 	Load(ctx context.Context, aid id.Actor, oid id.Object, state *mobulav1.CheckpointState) error
-	// NeedsCopy reports whether a committed state would be lost with this node, although another node could keep it.
+	// NeedsCopy reports whether a state must be committed again, so that it is not lost with this node.
 	NeedsCopy(state *mobulav1.CheckpointState) bool
-	// LastCopies returns of how many committed states a draining node has the only copy that can be reached.
+	// LastCopies returns how many files of actors would have too few copies without this draining node.
 	LastCopies() int
 }
 

@@ -1,6 +1,7 @@
 package artifact
 
 import (
+	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -45,10 +46,15 @@ func (c *Cache) Archive(name string, limit int64) ([]byte, error) {
 // keptDir returns the directory of the kept programs.
 func (c *Cache) keptDir() string { return filepath.Join(filepath.Dir(c.dir), actorfiles.Programs) }
 
-// KeepProgram writes a program to the node's directory, unless it is there already.
+// RenewKeptProgram reports whether a program is kept, and makes it count as kept now.
+func (c *Cache) RenewKeptProgram(hash []byte) bool {
+	now := time.Now()
+	return os.Chtimes(filepath.Join(c.keptDir(), hex.EncodeToString(hash)), now, now) == nil
+}
+
+// KeepProgram writes a program to the node's directory, unless it is there already. The file survives a power cut.
 func (c *Cache) KeepProgram(hash []byte, content io.Reader) error {
-	path := filepath.Join(c.keptDir(), hex.EncodeToString(hash))
-	if now := time.Now(); os.Chtimes(path, now, now) == nil {
+	if c.RenewKeptProgram(hash) {
 		return nil
 	}
 	if err := os.MkdirAll(c.keptDir(), 0o700); err != nil {
@@ -62,7 +68,32 @@ func (c *Cache) KeepProgram(hash []byte, content io.Reader) error {
 	if err = errors.Join(err, f.Chmod(0o700), f.Sync(), f.Close()); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return os.Rename(f.Name(), path)
+	if err := os.Rename(f.Name(), filepath.Join(c.keptDir(), hex.EncodeToString(hash))); err != nil {
+		return err
+	}
+	return errors.Join(syncDir(c.keptDir()), syncDir(filepath.Dir(c.keptDir())))
+}
+
+func syncDir(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// KeptPrograms returns the SHA-256 hashes of the kept programs, in order.
+func (c *Cache) KeptPrograms() (hashes [][]byte, err error) {
+	entries, err := os.ReadDir(c.keptDir())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		if hash, malformed := hex.DecodeString(e.Name()); malformed == nil && len(hash) == sha256.Size {
+			hashes = append(hashes, hash)
+		}
+	}
+	return hashes, err
 }
 
 // OpenKeptProgram returns the kept program with that SHA-256 hash, or nil if there is none. The caller closes the file.

@@ -78,7 +78,7 @@ func decodeRequest(b *[RequestBytes]byte) (request, error) {
 	switch {
 	case r.op != askSize && r.op != askRange && r.op != cancelRequest:
 		return r, fmt.Errorf("%w request: it asks for %d, which is neither a length nor a range", errMalformed, r.op)
-	case r.key.Kind < KindObject || r.key.Kind > KindCheckpoint:
+	case r.key.Kind < KindObject || r.key.Kind > KindProgram:
 		return r, fmt.Errorf("%w request: unknown kind %d", errMalformed, r.key.Kind)
 	case b[2]|b[3] != 0:
 		return r, fmt.Errorf("%w request: bytes 2 and 3 are %x, not zero", errMalformed, b[2:4])

@@ -16,7 +16,8 @@
 //
 //	request  0  op        1: get the length, 2: send a range, 3: send a range of stamped data, 4: like 3, and relay it,
 //	                      5: cancel the request with this number
-//	         1  kind      1: an object, 2: the executable of a job, 3: a snapshot, 4: a checkpoint
+//	         1  kind      1: an object, 2: the executable of a job, 3: a snapshot, 4: a checkpoint,
+//	                      5: the program of a restorable actor
 //	         2  zero      2 bytes
 //	         4  id        20 bytes; a shorter id is padded with zeros
 //	        24  offset    8 bytes, first byte of the range
@@ -103,6 +104,8 @@ const (
 	KindSnapshot Kind = 3
 	// KindCheckpoint: the file of a large checkpoint; ID is the actor's id and a hash of the version.
 	KindCheckpoint Kind = 4
+	// KindProgram: the Go program of a restorable actor; ID is the beginning of its SHA-256.
+	KindProgram Kind = 5
 )
 
 // String returns the name of the kind for messages.
@@ -114,6 +117,8 @@ func (k Kind) String() string {
 		return "snapshot"
 	case KindCheckpoint:
 		return "checkpoint"
+	case KindProgram:
+		return "program"
 	default:
 		return "object"
 	}
