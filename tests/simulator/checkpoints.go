@@ -77,8 +77,18 @@ func mustBeKept(h *history, x *work) bool {
 	}) && !slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.from < until })
 }
 
-// hasLostCheckpoint reports whether an actor may have lost both copies of a large checkpoint.
+// isServer reports whether a machine keeps the files of all large checkpoints.
+func (m *machine) isServer() bool { return int(m.number) <= m.world.scenario.Servers }
+
+// hasLostCheckpoint reports whether an actor may have lost all copies of a large checkpoint. Those are on its node and
+// on a majority of the servers, or on one other node if no node is a server.
 func hasLostCheckpoint(h *history, x *work) bool {
 	large := x.op.LargeState || slices.ContainsFunc(x.checkpoints, func(saved *work) bool { return saved.op.Stored })
-	return large && slices.ContainsFunc(h.hosts(x), (*node).isLost) && count(h.nodes, (*node).isLost) > 1
+	if !large || !slices.ContainsFunc(h.hosts(x), (*node).isLost) {
+		return false
+	}
+	if servers := h.nodes[0].machine.world.scenario.Servers; servers > 0 {
+		return count(h.nodes, func(n *node) bool { return n.isLost() && n.machine.isServer() }) > servers/2
+	}
+	return count(h.nodes, (*node).isLost) > 1
 }

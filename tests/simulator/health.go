@@ -19,6 +19,8 @@ const (
 	stallAfterFault = 4 * scenario.Lease
 	// stallDuringCut allows for a reader that asks for a value to be relayed after three pulls of 40 seconds.
 	stallDuringCut = 150 * time.Second
+	// stallWithoutCheckpoint allows for a call that uses ten retries while its actor waits for a node with its state.
+	stallWithoutCheckpoint = 150 * time.Second
 )
 
 // checkStall is called before each event.
@@ -31,6 +33,8 @@ func checkStall(h *history) {
 	switch {
 	case slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.until > from }):
 		limit = stallDuringCut
+	case slices.ContainsFunc(h.works, func(x *work) bool { return hasLostCheckpoint(h, x) }):
+		limit = stallWithoutCheckpoint
 	case !isHealthy(h):
 		limit = stallAfterFault
 	}

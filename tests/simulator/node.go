@@ -127,6 +127,9 @@ func startNode(m *machine) *node {
 		CollectHandles: true,
 		CheckpointDisk: &m.disk,
 	}
+	if cfg.CountServers = func() int { return w.scenario.Servers }; m.isServer() {
+		cfg.Labels[kernel.RoleLabel] = kernel.ServerRole
+	}
 	heartbeat.Configure(&cfg, scenario.Lease)
 	n.manager, err = cluster.NewSimulated(cfg, &service.Simulation{OpenPool: n.pool.open},
 		func(parts *cluster.Components) { n.parts = parts })

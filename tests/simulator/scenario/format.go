@@ -30,6 +30,9 @@ func (n Node) String() string {
 func (s *Scenario) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d nodes\n", s.Nodes)
+	if s.Servers > 0 {
+		fmt.Fprintf(&b, "the first %d of them are servers\n", s.Servers)
+	}
 	if s.JobBytes > 0 {
 		fmt.Fprintf(&b, "each job has a budget of %d bytes\n", s.JobBytes)
 	}

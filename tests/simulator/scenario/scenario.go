@@ -18,6 +18,9 @@ type Scenario struct {
 	Nodes  int
 	Jobs   []Job
 	Faults []Fault
+	// Servers is how many of the first nodes count as servers, and so keep the files of large states. Their loss does
+	// not affect the simulated control plane. Only scripted scenarios have such nodes.
+	Servers int `json:",omitempty"`
 	// JobBytes is the budget of each job, or 0 for the default.
 	JobBytes uint64
 	// CommitDelay is the longest time that the servers take to commit a command.
