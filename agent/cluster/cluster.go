@@ -76,6 +76,7 @@ type cluster struct {
 
 	registration *registry.Registration // may be nil
 	warnings     []string               // about the node's address
+	files        backupFiles
 
 	served  chan struct{} // closed when the three below are set
 	node    *clusternode.Node
@@ -116,7 +117,7 @@ func Open(ctx context.Context, host agent.Host) (agent.Cluster, error) {
 	switch c.known, err = readAddresses(c.cfg.Dir); {
 	case err != nil:
 	case c.cfg.Serves():
-		err = c.openServer(ctx, replicaConfig(host))
+		err = c.openServer(ctx, replicaConfig(host, &c.files))
 	default:
 		err = c.openMember(ctx, host.Control.Dir)
 	}
@@ -308,6 +309,7 @@ func (c *cluster) NewNode(cfg kernel.Config) (*service.Node, error) {
 		return nil, err
 	}
 	c.node = node
+	c.files.node.Store(node)
 	return node.Node, nil
 }
 

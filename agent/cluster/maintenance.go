@@ -7,12 +7,14 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"google.golang.org/grpc/status"
 
 	"github.com/mobula-dev/mobula/agent"
 	"github.com/mobula-dev/mobula/controlplane/replica"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
+	"github.com/mobula-dev/mobula/internal/backupfiles"
 	clusternode "github.com/mobula-dev/mobula/nodemanager/cluster"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/service"
@@ -27,27 +29,45 @@ func OpenAlone(ctx context.Context, host agent.Host) (agent.ControlPlane, error)
 	if len(replica.Peers(host.Control.Dir)) > 0 {
 		return nil, errors.New("the directory belongs to one of several servers: start it with --listen")
 	}
-	s, err := replica.Open(ctx, replicaConfig(host))
+	files := new(backupFiles)
+	s, err := replica.Open(ctx, replicaConfig(host, files))
 	if err != nil {
 		return nil, err // a nil pointer in an interface would not be nil
 	}
-	return standalone{s}, nil
+	return standalone{s, files}, nil
 }
 
 // standalone is the control plane of a persistent node without peers.
-type standalone struct{ agent.ControlPlane }
+type standalone struct {
+	agent.ControlPlane
+	files *backupFiles
+}
 
 // NewNode starts a node manager that can keep detached actors over a restart.
-func (standalone) NewNode(cfg kernel.Config) (*service.Node, error) {
+func (s standalone) NewNode(cfg kernel.Config) (*service.Node, error) {
 	node, err := clusternode.New(cfg)
 	if err != nil {
 		return nil, err
 	}
+	s.files.node.Store(node)
 	return node.Node, nil
 }
 
-func replicaConfig(host agent.Host) replica.Config {
-	cfg := replica.Config{Config: host.Control, Shards: host.Config.Shards}
+// backupFiles connects the control plane with the node manager, which starts later.
+type backupFiles struct {
+	node atomic.Pointer[clusternode.Node]
+}
+
+// source returns nil until the node has started.
+func (b *backupFiles) source() backupfiles.Source {
+	if node := b.node.Load(); node != nil {
+		return node.ActorFiles()
+	}
+	return nil
+}
+
+func replicaConfig(host agent.Host, files *backupFiles) replica.Config {
+	cfg := replica.Config{Config: host.Control, Shards: host.Config.Shards, ActorFiles: files.source}
 	if host.Config.Faults != nil {
 		cfg.DiskFault = host.Config.Faults.Disk
 	}
@@ -74,8 +94,12 @@ func Recover(dir string, dryRun bool) (report *replica.Recovery, err error) {
 	return report, err
 }
 
-// Backup writes the control plane's data to a file, replacing an existing one. The file appears only after it is
-// complete and has been verified.
+// IncompleteSuffix is appended to the path of a backup that lacks a file of an actor, so that it never replaces a
+// complete backup.
+const IncompleteSuffix = ".incomplete"
+
+// Backup writes the control plane's data and the files of its actors to a file, replacing an existing one. The file
+// appears only after it has been verified. If the result is incomplete, the file's name ends with IncompleteSuffix.
 func Backup(ctx context.Context, server *agent.Client, path string) (*replica.BackupInfo, error) {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, fmt.Errorf("%s is not a regular file", path)
@@ -86,6 +110,9 @@ func Backup(ctx context.Context, server *agent.Client, path string) (*replica.Ba
 	}
 	info, err := receiveBackup(ctx, server, f)
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
+		if info.IsIncomplete() {
+			path += IncompleteSuffix
+		}
 		err = os.Rename(f.Name(), path)
 	}
 	if err != nil {
@@ -112,16 +139,20 @@ func receiveBackup(ctx context.Context, server *agent.Client, f *os.File) (*repl
 }
 
 // Restore prepares dir as the first server of a new cluster, with the data from a backup. The new cluster gets its own
-// certificate authority, so that nodes of the old cluster do not mistake it for theirs.
+// certificate authority, so that nodes of the old cluster do not mistake it for theirs. Of the old cluster's work,
+// it restarts only the detached actors that have a durable state.
 func Restore(dir string, backup io.Reader) (info *replica.BackupInfo, err error) {
 	return restoreWith(replica.Restore, dir, backup)
 }
 
-// RestoreWithDetached is like Restore, but the new cluster restarts the detached actors and placement groups of the old
+// RestoreWithDetached is like Restore, but the new cluster restarts all detached actors and placement groups of the old
 // one.
 func RestoreWithDetached(dir string, backup io.Reader) (*replica.BackupInfo, error) {
 	return restoreWith(replica.RestoreWithDetached, dir, backup)
 }
+
+// BackupInfo describes a backup.
+type BackupInfo = replica.BackupInfo
 
 // ActorFile is a file that a detached actor needs for its restart, and that a backup does not contain.
 type ActorFile = replica.ActorFile
@@ -137,13 +168,14 @@ func MissingFiles(dir string, files []ActorFile) (missing []ActorFile) {
 }
 
 func restoreWith(
-	restore func(string, io.Reader) (*replica.BackupInfo, error), dir string, backup io.Reader,
+	restore func(control, node string, backup io.Reader) (*replica.BackupInfo, error),
+	dir string, backup io.Reader,
 ) (info *replica.BackupInfo, err error) {
 	err = agent.Offline(dir, func(control string) error {
 		if exists(filepath.Join(dir, "node")) || exists(filepath.Join(dir, authorityName)) {
 			return fmt.Errorf("a node has already run in %s: restore into an empty directory", dir)
 		}
-		info, err = restore(control, backup)
+		info, err = restore(control, dir, backup)
 		return err
 	})
 	return info, err

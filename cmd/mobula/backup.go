@@ -3,8 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,10 +18,12 @@ import (
 
 const backupHelp = `Back up the data of a running control plane to a file. Any server can write a backup.
 
-The backup contains the keys, the records of nodes, jobs and actors, and small checkpoints, with
-every change that was acknowledged before it started. It does not contain objects, or the cluster's
-private key or tokens. The command lists the Go programs and the large checkpoints of detached
-actors, which you must copy from the directories of the nodes.
+The backup contains the keys, the records of nodes, jobs and actors, and the states and Go programs
+of detached actors, with every change that was acknowledged before it started. It does not contain
+objects, or the cluster's private key or tokens.
+
+If no node can supply a state or a program, the command lists what is missing, writes the rest to
+FILE.incomplete, and fails. It does not replace FILE then.
 
   mobula backup monday.backup`
 
@@ -26,12 +32,16 @@ const restoreHelp = `Create a node directory from a backup that this or an older
 Running "mobula up" in that directory starts a new cluster with the keys and the history of the old
 one. Machines must join again, with the new cluster's token.
 
-The new cluster starts none of the old one's work, so it can run beside the old one. If the old
-cluster is gone, --restart-detached restarts its detached actors that have max_restarts, and
-reserves its detached placement groups again.
+The new cluster always restarts the detached actors with the option durable, because their states
+would be lost otherwise. It starts none of the old one's other work, so it can run beside the old
+one. If the old cluster is gone, --restart-detached restarts all its detached actors that have
+max_restarts, and reserves its detached placement groups again.
 
   mobula restore monday.backup --dir /var/lib/mobula
   mobula up --dir /var/lib/mobula --listen 10.0.0.1`
+
+// backupTimeout is how long a backup may take with all its files.
+const backupTimeout = time.Hour // limits.md: backupHoldListed
 
 func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
@@ -40,7 +50,7 @@ func newBackup() *cobra.Command {
 		Long:  backupHelp,
 		Args:  cobra.ExactArgs(1),
 	}
-	return atServer(cmd, changeTimeout, func(ctx context.Context, c *agent.Client, args []string) error {
+	return atServer(cmd, backupTimeout, func(ctx context.Context, c *agent.Client, args []string) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer agent.OnSignal(func(os.Signal) { cancel() })() // so that no partial file is left
@@ -48,10 +58,24 @@ func newBackup() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("back up to %s: %w", args[0], err)
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n%s", args[0], info, listFiles(info.Files,
-			"The backup does not contain these files. Copy them from the directories of the nodes that have them:"))
-		return err
+		return reportBackup(cmd.OutOrStdout(), args[0], info)
 	})
+}
+
+// reportBackup describes a backup that was written for a path, and returns an error if it is incomplete.
+func reportBackup(w io.Writer, path string, info *cluster.BackupInfo) error {
+	if info.IsIncomplete() {
+		return fmt.Errorf("the backup is incomplete, so it was written to %s instead of %s\n%s",
+			quote(path+cluster.IncompleteSuffix), quote(path), strings.TrimSuffix(listFiles(info.Files,
+				"It has everything but these files, without which their actors cannot restart:"), "\n"))
+	}
+	included := ""
+	if info.Included > 0 {
+		included = fmt.Sprintf("Programs and large states of actors in the backup: %d\n", info.Included)
+	}
+	_, err := fmt.Fprintf(w, "%s: %s\n%s%s", path, info, included, listFiles(info.Files, // The server is older.
+		"The backup does not contain these files. Copy them from the directories of the nodes that have them:"))
+	return err
 }
 
 func newRestore() *cobra.Command {
@@ -62,7 +86,7 @@ func newRestore() *cobra.Command {
 		Args:  cobra.ExactArgs(1),
 	}
 	restart := cmd.Flags().Bool("restart-detached", false,
-		"restart the detached actors, placement groups and submissions of the old cluster")
+		"restart all detached actors, placement groups and submissions, not only the durable actors")
 	return inDirectory(cmd, func(dir string, args []string) error {
 		f, err := os.Open(args[0])
 		if err != nil {
@@ -77,15 +101,34 @@ func newRestore() *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("restore %s: %w", args[0], err)
 		}
-		var missing []cluster.ActorFile
-		if *restart {
-			missing = cluster.MissingFiles(dir, info.Files)
+		kept := ""
+		if !*restart {
+			kept = describeDurable(info.Durable)
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n%sStart it: mobula up --dir %s\n", args[0], info,
-			listFiles(missing, "Some actors cannot restart until you have copied these files from the directory of an "+
-				"old node to "+quote(dir)+":"), quote(dir))
+		missing := listFiles(cluster.MissingFiles(dir, info.Files), "Some actors cannot restart until you have "+
+			"copied these files from the directory of an old node to "+quote(dir)+":")
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n%s%sStart it: mobula up --dir %s\n", args[0], info, kept,
+			missing, quote(dir))
 		return err
 	})
+}
+
+// describeDurable says that a restore has kept the durable actors with some names, unless there are none.
+func describeDurable(names []string) string {
+	const namesMax = 5
+	if len(names) == 0 {
+		return ""
+	}
+	var shown []string
+	for _, name := range slices.Sorted(slices.Values(names))[:min(len(names), namesMax)] {
+		shown = append(shown, strconv.Quote(name))
+	}
+	list := strings.Join(shown, ", ")
+	if len(names) > namesMax {
+		list += fmt.Sprintf(" and %d more", len(names)-namesMax)
+	}
+	return "The new cluster keeps the durable actors, and restarts them with their states: " + list + "\n" +
+		"It restarts other detached actors only with --restart-detached.\n"
 }
 
 // listFiles returns a heading and a line for each file, or nothing if there is no file.
@@ -96,7 +139,11 @@ func listFiles(files []cluster.ActorFile, heading string) string {
 	var text strings.Builder
 	text.WriteString(heading + "\n")
 	for _, file := range files {
-		fmt.Fprintf(&text, "  %s (actor %q)\n", file.Path, file.Actor)
+		fmt.Fprintf(&text, "  %s (actor %q)", file.Path, file.Actor)
+		if file.Problem != "" {
+			text.WriteString(": " + file.Problem)
+		}
+		text.WriteString("\n")
 	}
 	return text.String()
 }

@@ -1,28 +1,31 @@
 package replica
 
 import (
+	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
-	"io/fs"
-	"os"
-	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backupfiles"
 	"github.com/mobula-dev/mobula/internal/keyspace"
 )
 
-// A backup is a header, followed by the snapshot of one shard into which all shards were merged. It contains no Raft
-// state. The header is a magic number, the version (4 bytes), the time (Unix nanoseconds, 8 bytes) and the CRC-32 of
-// those fields, all little-endian.
+// A backup is a header, the snapshot of one shard into which all shards were merged, and the files of the detached
+// actors. It contains no Raft state. The header is a magic number, the version (4 bytes), the time (Unix nanoseconds, 8
+// bytes) and the CRC-32 of those fields, all little-endian.
+//
+// In version 1, the snapshot follows, and there are no files. In version 2, sections follow (backup_sections.go). The
+// first has the snapshot, and the others have the files (backup_files.go).
 const (
 	backupMagic   = "mobula/b"
-	backupVersion = 1
+	backupVersion = 2
 	backupHead    = len(backupMagic) + 4 + 8 + 4
 )
 
@@ -37,13 +40,18 @@ type Contents struct {
 
 func contentsOf(v *state.View) Contents {
 	count := func(t mobulav1.Table) uint64 { return v.Counts()[t-mobulav1.Table_TABLE_NODES] }
-	return Contents{
+	c := Contents{
 		Nodes:  count(mobulav1.Table_TABLE_NODES),
 		Jobs:   count(mobulav1.Table_TABLE_JOBS),
 		Actors: count(mobulav1.Table_TABLE_ACTORS),
 		Names:  count(mobulav1.Table_TABLE_NAMES),
 		Keys:   count(mobulav1.Table_TABLE_KEYS),
 	}
+	holds, _ := v.Records(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_KEYS, Namespace: keyspace.BackupHolds})
+	for range holds { // The prefix is valid. These keys exist only because of the backup.
+		c.Keys--
+	}
+	return c
 }
 
 // String lists the counts.
@@ -60,8 +68,13 @@ type BackupInfo struct {
 	Shards int `json:"shards"`
 	// Contents counts the records in the backup.
 	Contents Contents `json:"contents"`
+	// Included is the number of programs and large states in the backup. After a restore, this field and the next two
+	// concern only the actors that the new cluster restarts.
+	Included int `json:"included"`
 	// Files lists what its detached actors need beside the backup.
 	Files []ActorFile `json:"files,omitempty"`
+	// Durable has the names of the detached actors that have a durable state.
+	Durable []string `json:"durable,omitempty"`
 }
 
 // String describes the backup in a line.
@@ -69,100 +82,124 @@ func (b *BackupInfo) String() string {
 	return fmt.Sprintf("backup of %s (shards: %d, %v)", b.Taken.UTC().Format(time.RFC3339), b.Shards, b.Contents)
 }
 
-// Backup writes everything that was acknowledged before the call. Writes continue meanwhile. A server writes one backup
-// at a time.
+// IsIncomplete reports whether the server has tried to include a file, and has failed.
+func (b *BackupInfo) IsIncomplete() bool {
+	return slices.ContainsFunc(b.Files, func(f ActorFile) bool { return f.Problem != "" })
+}
+
+// Backup writes everything that was acknowledged before the call, and the files that its detached actors need. Writes
+// continue meanwhile. If a file cannot be read, the backup has the reason instead. A server writes one backup at a
+// time.
 func (s *Server) Backup(ctx context.Context, w io.Writer) error {
 	if !s.backing.CompareAndSwap(false, true) {
 		return errors.New("this server is writing another backup")
 	}
 	defer s.backing.Store(false)
-	now := time.Now().UnixNano()
+	now, source := time.Now().UnixNano(), s.cfg.actorFiles()
+	hold := source.Hold(ctx)
+	defer hold.Release()
 	views, err := s.router.Read(ctx, true)
 	if err != nil {
 		return err
 	}
+	merged := state.Merge(views, now).View()
+	actors, err := storedActorsOf(merged)
+	if err != nil {
+		return err
+	}
+	files := filesOf(actors)
+	hold.Narrow(ctx, pathsOf(files))
 	head := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint32([]byte(backupMagic), backupVersion),
 		uint64(now))
 	if _, err := w.Write(binary.LittleEndian.AppendUint32(head, crc32.ChecksumIEEE(head))); err != nil {
 		return fmt.Errorf("write backup: %w", err)
 	}
-	return state.Merge(views, now).View().WriteSnapshot(w)
+	sections := &sectionWriter{w: w}
+	if err := merged.WriteSnapshot(sections); err != nil {
+		return err
+	}
+	sections.end()
+	return writeFiles(ctx, sections, source, files)
 }
 
-func readBackup(r io.Reader) (*state.State, *BackupInfo, error) {
+// openedBackup is a backup that has been read up to its files.
+type openedBackup struct {
+	state  *state.State
+	taken  time.Time
+	actors []storedActor
+	files  io.Reader // nil in version 1
+}
+
+func openBackup(r io.Reader) (*openedBackup, error) {
 	head := make([]byte, backupHead)
 	if _, err := io.ReadFull(r, head); err != nil {
-		return nil, nil, fmt.Errorf("read backup: %w", err)
+		return nil, err
 	}
 	fields := head[len(backupMagic):]
+	b := &openedBackup{taken: time.Unix(0, int64(binary.LittleEndian.Uint64(fields[4:])))}
 	switch version := binary.LittleEndian.Uint32(fields); {
 	case string(head[:len(backupMagic)]) != backupMagic:
-		return nil, nil, errors.New("read backup: it is not a backup of a control plane")
+		return nil, errors.New("it is not a backup of a control plane")
 	case binary.LittleEndian.Uint32(fields[12:]) != crc32.ChecksumIEEE(head[:backupHead-4]):
-		return nil, nil, errors.New("read backup: its header is damaged")
-	case version != backupVersion:
-		return nil, nil, fmt.Errorf("read backup: it has version %d, this build knows %d: run a newer mobula",
-			version, backupVersion)
+		return nil, errors.New("its header is damaged")
+	case version == backupVersion:
+		b.files = bufio.NewReader(r)
+		r = &sectionReader{r: b.files}
+	case version != 1:
+		return nil, fmt.Errorf("it has version %d, this build knows %d: run a newer mobula", version, backupVersion)
 	}
-	s, err := state.Restore(r)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read backup: %w", err)
+	var err error
+	if b.state, err = state.Restore(r); err != nil {
+		return nil, err
 	}
-	v := s.View()
+	if b.files != nil {
+		if _, err := io.Copy(io.Discard, r); err != nil { // The end of the section may be unread.
+			return nil, err
+		}
+	}
+	v := b.state.View()
 	if v.Shard() != 0 || v.Slots() != state.AllSlots() {
-		return nil, nil, errors.New("read backup: it holds only a part of a control plane")
+		return nil, errors.New("it holds only a part of a control plane")
 	}
-	files, err := actorFilesOf(v)
-	if err != nil {
-		return nil, nil, fmt.Errorf("read backup: %w", err)
+	b.actors, err = storedActorsOf(v)
+	return b, err
+}
+
+// finish reads the rest of the backup, and describes it as far as it concerns some of its actors. It passes their files
+// to keep, which may be nil.
+func (b *openedBackup) finish(actors []storedActor, keep fileKeeper) (*BackupInfo, error) {
+	v := b.state.View()
+	info := &BackupInfo{Taken: b.taken, Shards: 1 + len(v.Layout().GetShards()), Contents: contentsOf(v)}
+	var problems map[string]string
+	if b.files != nil {
+		var err error
+		if problems, err = readFiles(b.files, filesOf(b.actors), pathsOf(filesOf(actors)), keep); err != nil {
+			return nil, err
+		}
 	}
-	return s, &BackupInfo{
-		Taken:    time.Unix(0, int64(binary.LittleEndian.Uint64(fields[4:]))),
-		Shards:   1 + len(v.Layout().GetShards()),
-		Contents: contentsOf(v),
-		Files:    files,
-	}, nil
+	lacks := func(f backupfiles.File) bool { return b.files == nil || problems[f.Path] != "" }
+	info.Included = len(slices.DeleteFunc(filesOf(actors), lacks))
+	for _, a := range actors {
+		if a.durable {
+			info.Durable = append(info.Durable, a.name)
+		}
+		for _, f := range a.files {
+			if lacks(f) {
+				info.Files = append(info.Files, ActorFile{Path: f.Path, Actor: a.name, Problem: problems[f.Path]})
+			}
+		}
+	}
+	return info, nil
 }
 
 // CheckBackup reads a whole backup, and describes it.
-func CheckBackup(backup io.Reader) (*BackupInfo, error) {
-	_, info, err := readBackup(backup)
-	return info, err
-}
-
-// Restore prepares an absent or empty directory as the only server of a new cluster, with the data from a backup. The
-// backup may be from an older version. The old cluster may still be running, so its nodes, jobs and actors are recorded
-// as ended, and the new cluster starts none of its detached actors, placement groups and submissions. API tokens are
-// left out, because they may have been revoked since.
-func Restore(dir string, backup io.Reader) (*BackupInfo, error) {
-	return restore(dir, backup, keyspace.Fences, keyspace.APITokens, keyspace.RestorableActors, keyspace.Snapshots,
-		keyspace.Uploads, keyspace.DetachedGroups, keyspace.SubmissionOrigin, keyspace.SubmissionPackages)
-}
-
-// RestoreWithDetached is like Restore, but the new cluster restarts the restorable actors, reserves the detached
-// placement groups, and takes over the unfinished submissions.
-func RestoreWithDetached(dir string, backup io.Reader) (*BackupInfo, error) {
-	return restore(dir, backup, keyspace.Fences, keyspace.APITokens)
-}
-
-// restore restores a backup without the keys of some namespaces.
-func restore(dir string, backup io.Reader, without ...string) (*BackupInfo, error) {
-	dir = filepath.Clean(dir)
-	if entries, err := os.ReadDir(dir); len(entries) > 0 {
-		return nil, fmt.Errorf("restore into %s: it is not empty; move it away first", dir)
-	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("restore: %w", err)
+func CheckBackup(backup io.Reader) (info *BackupInfo, err error) {
+	b, err := openBackup(backup)
+	if err == nil {
+		info, err = b.finish(b.actors, nil)
 	}
-	s, info, err := readBackup(backup)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("read backup: %w", err)
 	}
-	state.EndAllNodes(s, time.Now().UnixNano(), "it belongs to the cluster whose backup was restored", without)
-	if err := prepareNewCluster(dir, s, nil); err != nil {
-		return nil, err
-	}
-	if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("restore: %w", err)
-	}
-	return info, finishNewCluster(dir)
+	return info, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/peer"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	"github.com/mobula-dev/mobula/controlplane/state"
+	"github.com/mobula-dev/mobula/internal/backupfiles"
 )
 
 // MaxShards is the maximum number of shards in a control plane.
@@ -29,6 +30,9 @@ type Config struct {
 	// DiskFault is called around each write of the logs, as shard.Config.Fault is. It may block or fail, to try out a
 	// bad disk.
 	DiskFault func(op string) error
+	// ActorFiles returns the source of the files that a backup includes. It returns nil while there is none, and may be
+	// nil itself.
+	ActorFiles func() backupfiles.Source
 
 	// adjust changes how a shard is run, for tests.
 	adjust func(*shard.Config)
@@ -87,6 +91,16 @@ func (c Config) withDefaults() (Config, Network, error) {
 		return c, n, fmt.Errorf("the election timeout is %v, the minimum is %v", n.ElectionTimeout, leastElection)
 	}
 	return c, n, c.Validate()
+}
+
+// actorFiles returns the source for one backup.
+func (c Config) actorFiles() backupfiles.Source {
+	if c.ActorFiles != nil {
+		if source := c.ActorFiles(); source != nil {
+			return source
+		}
+	}
+	return noFiles{}
 }
 
 // shard returns the configuration of the shard with the given number.

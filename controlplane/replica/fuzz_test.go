@@ -9,10 +9,15 @@ import (
 
 func FuzzBackup(f *testing.F) {
 	f.Add(storedBackup(f))
+	f.Add(storedBackupWithFiles(f))
 	f.Add([]byte(backupMagic))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if s, info, err := readBackup(bytes.NewReader(data)); err == nil &&
-			(info.Shards > MaxShards || !(state.Views{s.View()}).Whole()) {
+		b, err := openBackup(bytes.NewReader(data))
+		if err != nil {
+			return
+		}
+		if info, err := b.finish(b.actors, nil); err == nil &&
+			(info.Shards > MaxShards || !(state.Views{b.state.View()}).Whole()) {
 			t.Errorf("taken: %v", info)
 		}
 	})

@@ -97,13 +97,13 @@ func TestBackupIsRestored(t *testing.T) {
 		for len(pieces.sent) > 0 {
 			fresh = append(fresh, (<-pieces.sent).GetData()...)
 		}
-		if _, err := Restore(all[0].dir, bytes.NewReader(fresh)); err == nil {
+		if _, err := Restore(all[0].dir, t.TempDir(), bytes.NewReader(fresh)); err == nil {
 			t.Error("restored over a directory in use")
 		}
 		for _, backup := range [][]byte{fresh, storedBackup(t)} {
 			m := r.machine()
 			m.join = nil
-			info, err := Restore(m.dir, bytes.NewReader(backup))
+			info, err := Restore(m.dir, t.TempDir(), bytes.NewReader(backup))
 			r.must(err)
 			r.start(m)
 			r.wantKey(m, "k", "v")
@@ -132,8 +132,13 @@ func storedBackup(tb testing.TB) []byte {
 
 func TestDamagedBackupIsRefused(t *testing.T) {
 	t.Parallel()
-	whole := storedBackup(t)
-	for at := 0; at < len(whole); at += 1 + at/20 {
+	wantDamageFound(t, storedBackup(t), func(at int) int { return 1 + at/20 })
+}
+
+// wantDamageFound changes a backup, and cuts it off, at some of its bytes.
+func wantDamageFound(t *testing.T, whole []byte, step func(at int) int) {
+	t.Helper()
+	for at := 0; at < len(whole); at += step(at) {
 		flipped := bytes.Clone(whole)
 		flipped[at] ^= 1
 		for _, backup := range [][]byte{flipped, whole[:at]} {

@@ -16,6 +16,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backupfiles"
 	"github.com/mobula-dev/mobula/tests/framework/leakcheck"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
@@ -44,6 +45,7 @@ type machine struct {
 	join               []string
 	shards             int
 	reserve            uint64
+	files              func() backupfiles.Source
 	slow               time.Duration           // What a write takes when a process starts.
 	now                atomic.Pointer[process] // The last one that was started.
 }
@@ -96,10 +98,11 @@ func (r *rig) open(m *machine) error {
 	p := &process{address: m.address}
 	p.slow.Store(int64(m.slow))
 	cfg := Config{
-		Config:    controlplane.Config{Dir: m.dir, Lease: r.lease, DiskReserve: m.reserve, SnapshotBytes: 4 << 10},
-		Network:   &Network{Name: m.name, Address: m.address, Dial: r.dialer(p), Join: m.join},
-		Shards:    m.shards,
-		intercept: r.replies.intercept,
+		Config:     controlplane.Config{Dir: m.dir, Lease: r.lease, DiskReserve: m.reserve, SnapshotBytes: 4 << 10},
+		Network:    &Network{Name: m.name, Address: m.address, Dial: r.dialer(p), Join: m.join},
+		Shards:     m.shards,
+		ActorFiles: m.files,
+		intercept:  r.replies.intercept,
 		adjust: func(c *shard.Config) {
 			c.TrailingEntries, c.Fault = 16, r.disk(p, c.Dir)
 			c.Now = func() time.Time { return time.Now().Add(time.Duration(p.skew.Load())) }

@@ -189,7 +189,7 @@ func (v serversService) Backup(
 	return service.Status(v.s.Backup(stream.Context(), pieces{stream}))
 }
 
-// pieces sends each write as a message. A snapshot is written in pieces no larger than a record.
+// pieces sends each write as a message. A backup is written in pieces no larger than a frame.
 type pieces struct {
 	stream grpc.ServerStreamingServer[serversv1.BackupResponse]
 }

@@ -139,7 +139,7 @@ func TestStoredBackupHasAllItsRecords(t *testing.T) {
 		m := r.machine()
 		backup, err := os.ReadFile("testdata/format-2.backup")
 		r.must(err)
-		info, err := RestoreWithDetached(m.dir, bytes.NewReader(backup))
+		info, err := RestoreWithDetached(m.dir, t.TempDir(), bytes.NewReader(backup))
 		r.must(err)
 		if got, want := info.String(),
 			"backup of 2026-12-25T21:03:02Z (shards: 2, nodes: 2, jobs: 5, actors: 3, names: 1, keys: 5)"; got != want {

@@ -260,10 +260,14 @@ func TestTheFirstEntryOfVersion4ConvertsTheKeysOfGroups(t *testing.T) {
 		}
 	}
 	r.reopen()
-	if EndAllNodes(r.s, 1, "restored", nil); r.group(50).GetRemoved() {
+	if EndAllNodes(r.s, 1, "restored", nil, Spared{}); r.group(50).GetRemoved() {
 		t.Error("a restore with the detached groups has removed one")
 	}
-	if EndAllNodes(r.s, 1, "restored", []string{keyspace.DetachedGroups}); !r.group(50).GetRemoved() {
+	without, spared := []string{keyspace.DetachedGroups}, map[string]bool{string(r.group(50).GetGroupId()): true}
+	if EndAllNodes(r.s, 1, "restored", without, Spared{Groups: spared}); r.group(50).GetRemoved() {
+		t.Error("a group that is spared was removed")
+	}
+	if EndAllNodes(r.s, 1, "restored", without, Spared{}); !r.group(50).GetRemoved() {
 		t.Error("a restore without the detached groups has kept one")
 	}
 }

@@ -75,10 +75,16 @@ func ForceNewCluster(s *State, layout *mobulav1.Layout) {
 	s.revision += revisionLeap
 }
 
+// Spared has the exceptions to what EndAllNodes deletes. The zero value has none.
+type Spared struct {
+	Key    func(namespace, key string) bool // may be nil
+	Groups map[string]bool                  // by id
+}
+
 // EndAllNodes records that every node of a merged state has shut down, which ends all jobs and actors too. It also
 // deletes the keys of the given namespaces. keyspace.DetachedGroups also stands for the records that have replaced its
 // keys.
-func EndAllNodes(s *State, nowUnixNs int64, why string, namespaces []string) {
+func EndAllNodes(s *State, nowUnixNs int64, why string, namespaces []string, spared Spared) {
 	s.now = nowUnixNs
 	var commands []*mobulav1.Command
 	for _, node := range s.nodes.from("") {
@@ -92,7 +98,8 @@ func EndAllNodes(s *State, nowUnixNs int64, why string, namespaces []string) {
 		}
 	}
 	for _, key := range s.keys.from("") {
-		if slices.Contains(namespaces, key.GetNamespace()) {
+		if slices.Contains(namespaces, key.GetNamespace()) &&
+			(spared.Key == nil || !spared.Key(key.GetNamespace(), key.GetKey())) {
 			commands = append(commands, &mobulav1.Command{
 				Kind: &mobulav1.Command_DeleteKey{
 					DeleteKey: &mobulav1.DeleteKey{Namespace: key.GetNamespace(), Key: key.GetKey()},
@@ -101,7 +108,7 @@ func EndAllNodes(s *State, nowUnixNs int64, why string, namespaces []string) {
 		}
 	}
 	for _, g := range s.groups.from("") {
-		if slices.Contains(namespaces, keyspace.DetachedGroups) {
+		if slices.Contains(namespaces, keyspace.DetachedGroups) && !spared.Groups[string(g.GetGroupId())] {
 			commands = append(commands,
 				&mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: g.GetGroupId()}})
 		}

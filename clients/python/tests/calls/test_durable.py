@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
-import shutil
 import signal
 import threading
 from collections.abc import Iterator
@@ -176,13 +174,7 @@ def test_the_state_outlives_all_nodes_and_is_restored_from_a_backup(binary: str,
         old.start()
         assert add(old, "second") == 2
 
-        files = re.findall(r"(checkpoints/\S+) \(actor", old.must("backup", "backup", cwd=group.directory))
-        assert len(files) == bool(size)
-        said = old.must("restore", "backup", "--restart-detached", "--dir=new", cwd=group.directory)
-        assert ("cannot restart until" in said) == bool(size)
-        for file in files:
-            assert file in said
-            (group.directory / "new" / file).parent.mkdir()
-            shutil.copy(old.directory / file, group.directory / "new" / file)
+        assert ("in the backup: 1" in old.must("backup", "backup", cwd=group.directory)) == bool(size)
+        assert "cannot restart" not in old.must("restore", "backup", "--dir=new", cwd=group.directory)
         old.kill()
         assert add(group.start("new", "up"), "third") == 3

@@ -262,10 +262,16 @@ def frames(backup: bytes) -> Iterator[Any]:
 
     controlplane/replica/backup.go and controlplane/state/snapshot.go have the format.
     """
-    at = backup.index(b"mobula/s") + 12
-    while at < len(backup):
-        (size,) = struct.unpack_from("<I", backup, at)
-        yield SnapshotRecord.FromString(backup[at + 8 : at + 8 + size])
+    section = b"".join(itertools.takewhile(bool, _payloads(backup, 24)))
+    for payload in _payloads(section, section.index(b"mobula/s") + 12):
+        yield SnapshotRecord.FromString(payload)
+
+
+def _payloads(data: bytes, at: int) -> Iterator[bytes]:
+    """Yields the pieces that follow an offset, each of which has a length and a checksum before it."""
+    while at < len(data):
+        (size,) = struct.unpack_from("<I", data, at)
+        yield data[at + 8 : at + 8 + size]
         at += 8 + size
 
 
