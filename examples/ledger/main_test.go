@@ -42,7 +42,7 @@ func TestTheHistoryIsLinearizableWhileReleasesChangeAndMachinesAreKilled(t *test
 	long.Test(t, "it builds two releases, and waits for leases")
 	t.Parallel()
 	releases := []string{build(t, "1"), build(t, "2")}
-	machines := startMachines(t, 3)
+	machines := startMachines(t, 3, "")
 	machines[0].deploy(releases[0])
 	var urls []string
 	for _, m := range machines {
@@ -55,9 +55,21 @@ func TestTheHistoryIsLinearizableWhileReleasesChangeAndMachinesAreKilled(t *test
 		before := clients.Answered(name)
 		wait.Until(t, "transfers by release "+name, func() bool { return clients.Answered(name) > before+20 })
 	}
+	backups := make(map[string]ledgercheck.Period)
+	backUp := func(m *machine) {
+		path := filepath.Join(t.TempDir(), "backup")
+		backups[path] = clients.During(func() { m.run(m.Binary, "backup", path, "--address", m.Dir) })
+	}
 	awaitRelease("1")
+	backUp(machines[1])
 	for i, victim := range machines {
 		next := (i + 1) % 2
+		if i == 1 { // From now on, the state is a file.
+			if err := clients.Grow(110 << 10); err != nil {
+				t.Fatal(err)
+			}
+			wait.Until(t, "the state is a file", func() bool { return victim.has("checkpoints") })
+		}
 		victim.Kill()
 		machines[(i+1)%len(machines)].deploy(releases[next])
 		awaitRelease(fmt.Sprint(next + 1))
@@ -74,16 +86,46 @@ func TestTheHistoryIsLinearizableWhileReleasesChangeAndMachinesAreKilled(t *test
 		m.AwaitLog("Mobula is ready")
 	}
 	awaitRelease("2")
+	backUp(machines[2])
+	awaitRelease("2")
+	clients.Stop()
+	for backup, taken := range backups {
+		readRestored(t, backup, releases[0], func(m *machine) error {
+			return clients.ReadCopy("http://"+m.address, taken)
+		})
+	}
 	summary, err := clients.Check()
 	if t.Log(summary); err != nil {
 		t.Fatal(err)
 	}
 }
 
+// readRestored restores a backup as three servers, and reads the ledger. It reads it again after the loss of the only
+// server that has got the files from the backup.
+func readRestored(t *testing.T, backup, program string, read func(*machine) error) {
+	t.Helper()
+	all := startMachines(t, 3, backup)
+	first, last := all[0], all[2]
+	last.serve(program)
+	if err := read(last); err != nil {
+		t.Fatal(err)
+	}
+	wait.Until(t, "the new servers have the files", func() bool {
+		return last.has("programs") && last.has("checkpoints") == first.has("checkpoints")
+	})
+	first.Kill()
+	if err := read(last); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range all[1:] {
+		m.Kill()
+	}
+}
+
 func TestARestoreSaysThatTheProgramIsMissingAndContinuesOnceItIsCopied(t *testing.T) {
 	long.Test(t, "it builds a release, and waits for a lookup to fail")
 	t.Parallel()
-	program, old := build(t, "1"), startMachines(t, 1)[0]
+	program, old := build(t, "1"), startMachines(t, 1, "")[0]
 	run := func(command ...string) string {
 		out, _ := exec.CommandContext(t.Context(), command[0], command[1:]...).CombinedOutput() // It has the error.
 		return string(out)
@@ -91,10 +133,15 @@ func TestARestoreSaysThatTheProgramIsMissingAndContinuesOnceItIsCopied(t *testin
 	old.deploy(program)
 	old.serve(program)
 	wait.Until(t, "the first transfer", func() bool { return transfers("http://" + old.address) })
+	programs := filepath.Join(t.TempDir(), "programs")
+	kept := filepath.Join(old.Dir, "programs")
+	if err := errors.Join(os.CopyFS(programs, os.DirFS(kept)), os.RemoveAll(kept)); err != nil {
+		t.Fatal(err)
+	}
 
 	backup, restored := filepath.Join(t.TempDir(), "backup"), fixture.NewNode(t, old.Binary, "up", "--cpus=1")
 	file := regexp.MustCompile(`programs/\w+`).FindString(run(old.Binary, "backup", backup, "--address", old.Dir))
-	said := run(old.Binary, "restore", backup, "--restart-detached", "--dir", restored.Dir)
+	said := run(old.Binary, "restore", backup+".incomplete", "--dir", restored.Dir)
 	if file == "" || !strings.Contains(said, file+` (actor "ledger")`) {
 		t.Fatalf("the backup names the file %q, and the restore says:\n%s", file, said)
 	}
@@ -104,8 +151,7 @@ func TestARestoreSaysThatTheProgramIsMissingAndContinuesOnceItIsCopied(t *testin
 	}
 
 	restored.Kill()
-	if err := os.CopyFS(filepath.Join(restored.Dir, "programs"),
-		os.DirFS(filepath.Join(old.Dir, "programs"))); err != nil {
+	if err := os.CopyFS(filepath.Join(restored.Dir, "programs"), os.DirFS(programs)); err != nil {
 		t.Fatal(err)
 	}
 	restored.Start()
@@ -180,7 +226,8 @@ type machine struct {
 	address string
 }
 
-func startMachines(t *testing.T, count int) (all []*machine) {
+// startMachines starts a cluster. Unless backup is empty, the cluster is restored from that file.
+func startMachines(t *testing.T, count int, backup string) (all []*machine) {
 	t.Helper()
 	binary, _, err := fixture.Binary(t.TempDir())
 	if err != nil {
@@ -188,8 +235,11 @@ func startMachines(t *testing.T, count int) (all []*machine) {
 	}
 	for command := []string{"up"}; len(all) < count; {
 		n := fixture.NewNode(t, binary, append(command, "--cpus=1", "--lease="+fixture.ShortLease)...)
-		n.Start()
 		all = append(all, &machine{n, t, net.JoinHostPort(n.Host, "8000")})
+		if backup != "" && len(all) == 1 {
+			all[0].run(binary, "restore", backup, "--dir", n.Dir)
+		}
+		n.Start()
 		command = strings.Fields(regexp.MustCompile(`join \S+ --token \w+`).FindString(all[0].Log()) + " --control")
 	}
 	all[0].awaitVoters(count)
@@ -203,12 +253,20 @@ func (m *machine) awaitVoters(count int) {
 	})
 }
 
-func (m *machine) deploy(program string) {
-	if out, err := exec.CommandContext(m.t.Context(), program, "-address", m.Dir, "deploy").
-		CombinedOutput(); err != nil {
-		m.t.Fatalf("deploy: %v\n%s", err, out)
+// has reports whether the machine has a complete file in a folder of its node.
+func (m *machine) has(folder string) bool {
+	found, err := filepath.Glob(filepath.Join(m.Dir, folder, "[0-9a-f]*"))
+	return err == nil && len(found) > 0
+}
+
+// run runs a command that must succeed.
+func (m *machine) run(program string, args ...string) {
+	if out, err := exec.CommandContext(m.t.Context(), program, args...).CombinedOutput(); err != nil {
+		m.t.Fatalf("%s %q: %v\n%s", program, args, err, out)
 	}
 }
+
+func (m *machine) deploy(program string) { m.run(program, "-address", m.Dir, "deploy") }
 
 // serve keeps an HTTP server running until the test ends, as a service manager would.
 func (m *machine) serve(program string) {

@@ -24,6 +24,8 @@ const (
 	clientsPerServer = 2
 	// readEvery is the share of requests that read all balances.
 	readEvery = 8
+	// longNameBytes is the length of the names with which Grow fills the state. A request must stay below 4 KiB.
+	longNameBytes = 3500
 	// requestTimeout outlasts the restart of the actor on another node, so that most retried calls are answered.
 	requestTimeout = 20 * time.Second
 )
@@ -63,6 +65,49 @@ func (c *Clients) Answered(release string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.answered[release]
+}
+
+// Grow makes transfers to accounts with long names, until those names add up to a number of bytes in the state.
+func (c *Clients) Grow(bytes int) error {
+	var err error
+	for i := 0; bytes > 0; bytes -= longNameBytes {
+		if !wait.Every(Pause).Poll(func() bool {
+			i++
+			account := c.newAccount() + strings.Repeat("x", longNameBytes)
+			err = c.send(context.Background(), c.urls[i%len(c.urls)], request{account, 1})
+			return err == nil
+		}) {
+			return fmt.Errorf("add an account: %w", err)
+		}
+	}
+	return nil
+}
+
+// Period is a period of the history.
+type Period struct{ from, to time.Duration }
+
+// During returns the period in which a function runs.
+func (c *Clients) During(f func()) Period {
+	from := time.Since(c.began)
+	f()
+	return Period{from, time.Since(c.began)}
+}
+
+// ReadCopy reads the balances of a ledger that was restored from a backup. It adds them to the history as a read in the
+// period of that backup. So Check fails unless the original had those balances at one moment of that period.
+func (c *Clients) ReadCopy(url string, taken Period) (err error) {
+	var s statement
+	if !wait.Every(Pause).Poll(func() bool {
+		s, err = exchange(context.Background(), url, request{})
+		return err == nil
+	}) {
+		return fmt.Errorf("read the restored balances: %w", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.history = append(c.history,
+		porcupine.Operation{Input: request{}, Call: int64(taken.from), Output: s.Balances, Return: int64(taken.to)})
+	return nil
 }
 
 // Check stops the clients, reads the final balances, and checks the history. It also returns a summary.
