@@ -2461,7 +2461,9 @@ type CallerRecord struct {
 	// A call that was submitted before this time may have run although it is not listed.
 	ForgottenBeforeUnixNs int64 `protobuf:"fixed64,2,opt,name=forgotten_before_unix_ns,json=forgottenBeforeUnixNs,proto3" json:"forgotten_before_unix_ns,omitempty"`
 	// The calls, in the order in which they ran.
-	Calls         []*AnsweredCall `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`
+	Calls []*AnsweredCall `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`
+	// CallOrigin.place.
+	Place         *CallerPlace `protobuf:"bytes,4,opt,name=place,proto3" json:"place,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2513,6 +2515,13 @@ func (x *CallerRecord) GetForgottenBeforeUnixNs() int64 {
 func (x *CallerRecord) GetCalls() []*AnsweredCall {
 	if x != nil {
 		return x.Calls
+	}
+	return nil
+}
+
+func (x *CallerRecord) GetPlace() *CallerPlace {
+	if x != nil {
+		return x.Place
 	}
 	return nil
 }
@@ -6227,8 +6236,10 @@ type CommandResult struct {
 	Spared uint32 `protobuf:"varint,9,opt,name=spared,proto3" json:"spared,omitempty"`
 	// Commands about actors: ActorRecord.has_checkpoint.
 	HasCheckpoint bool `protobuf:"varint,10,opt,name=has_checkpoint,json=hasCheckpoint,proto3" json:"has_checkpoint,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// CommitCheckpoint: how full the shard's table of checkpoints is, in per cent of its limit.
+	CheckpointTablePercent uint32 `protobuf:"varint,20,opt,name=checkpoint_table_percent,json=checkpointTablePercent,proto3" json:"checkpoint_table_percent,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *CommandResult) Reset() {
@@ -6329,6 +6340,13 @@ func (x *CommandResult) GetHasCheckpoint() bool {
 		return x.HasCheckpoint
 	}
 	return false
+}
+
+func (x *CommandResult) GetCheckpointTablePercent() uint32 {
+	if x != nil {
+		return x.CheckpointTablePercent
+	}
+	return 0
 }
 
 // Batch is a list of commands from one client, which are applied in order.
@@ -9401,11 +9419,12 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x06digest\x18\x04 \x01(\fR\x06digest\x12\x16\n" +
 	"\x06places\x18\x05 \x03(\fR\x06places\x12,\n" +
 	"\x06owners\x18\x06 \x03(\v2\x14.mobula.v1.ObjectsAtR\x06owners\x12\x18\n" +
-	"\aaliases\x18\a \x01(\fR\aaliases\"\x8e\x01\n" +
+	"\aaliases\x18\a \x01(\fR\aaliases\"\xbc\x01\n" +
 	"\fCallerRecord\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\x06R\x06caller\x127\n" +
 	"\x18forgotten_before_unix_ns\x18\x02 \x01(\x10R\x15forgottenBeforeUnixNs\x12-\n" +
-	"\x05calls\x18\x03 \x03(\v2\x17.mobula.v1.AnsweredCallR\x05calls\"\x85\x01\n" +
+	"\x05calls\x18\x03 \x03(\v2\x17.mobula.v1.AnsweredCallR\x05calls\x12,\n" +
+	"\x05place\x18\x04 \x01(\v2\x16.mobula.v1.CallerPlaceR\x05place\"\x85\x01\n" +
 	"\fAnsweredCall\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12*\n" +
 	"\x11submitted_unix_ns\x18\x02 \x01(\x10R\x0fsubmittedUnixNs\x12\x18\n" +
@@ -9696,7 +9715,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
 	"\arecords\x18\x02 \x03(\v2\x11.mobula.v1.RecordR\arecords\x12\x18\n" +
 	"\apartial\x18\x03 \x01(\bR\apartial\x12.\n" +
-	"\x06limits\x18\x04 \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\"\xb6\x02\n" +
+	"\x06limits\x18\x04 \x01(\v2\x16.mobula.v1.StateLimitsR\x06limits\"\xf0\x02\n" +
 	"\rCommandResult\x12)\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x15.mobula.v1.ResultCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -9708,7 +9727,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\vincarnation\x18\b \x01(\rR\vincarnation\x12\x16\n" +
 	"\x06spared\x18\t \x01(\rR\x06spared\x12%\n" +
 	"\x0ehas_checkpoint\x18\n" +
-	" \x01(\bR\rhasCheckpoint\"\x96\x01\n" +
+	" \x01(\bR\rhasCheckpoint\x128\n" +
+	"\x18checkpoint_table_percent\x18\x14 \x01(\rR\x16checkpointTablePercent\"\x96\x01\n" +
 	"\x05Batch\x12\x1b\n" +
 	"\tclient_id\x18\x01 \x01(\fR\bclientId\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\x04R\x05acked\x12.\n" +
@@ -10120,8 +10140,9 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Language)(0),                 // 109: mobula.v1.Language
 	(*CheckpointVersion)(nil),     // 110: mobula.v1.CheckpointVersion
 	(*ObjectsAt)(nil),             // 111: mobula.v1.ObjectsAt
-	(*CreatePlacementGroup)(nil),  // 112: mobula.v1.CreatePlacementGroup
-	(PlacementGroupStrategy)(0),   // 113: mobula.v1.PlacementGroupStrategy
+	(*CallerPlace)(nil),           // 112: mobula.v1.CallerPlace
+	(*CreatePlacementGroup)(nil),  // 113: mobula.v1.CreatePlacementGroup
+	(PlacementGroupStrategy)(0),   // 114: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
@@ -10161,164 +10182,165 @@ var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	110, // 34: mobula.v1.CheckpointState.version:type_name -> mobula.v1.CheckpointVersion
 	111, // 35: mobula.v1.CheckpointState.owners:type_name -> mobula.v1.ObjectsAt
 	28,  // 36: mobula.v1.CallerRecord.calls:type_name -> mobula.v1.AnsweredCall
-	110, // 37: mobula.v1.CommitCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
-	26,  // 38: mobula.v1.CommitCheckpoint.state:type_name -> mobula.v1.CheckpointState
-	110, // 39: mobula.v1.CommitCheckpoint.previous:type_name -> mobula.v1.CheckpointVersion
-	27,  // 40: mobula.v1.CommitCheckpoint.callers:type_name -> mobula.v1.CallerRecord
-	22,  // 41: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	109, // 42: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	111, // 43: mobula.v1.Will.owners:type_name -> mobula.v1.ObjectsAt
-	35,  // 44: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
-	111, // 45: mobula.v1.DetachedActor.owners:type_name -> mobula.v1.ObjectsAt
-	35,  // 46: mobula.v1.DetachedActor.arguments:type_name -> mobula.v1.StoredCode
-	15,  // 47: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
-	15,  // 48: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
-	37,  // 49: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
-	15,  // 50: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
-	15,  // 51: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
-	112, // 52: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
-	15,  // 53: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
-	112, // 54: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
-	15,  // 55: mobula.v1.LineageRecord.owner:type_name -> mobula.v1.NodeRef
-	42,  // 56: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	43,  // 57: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	44,  // 58: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	45,  // 59: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	46,  // 60: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	47,  // 61: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	48,  // 62: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	49,  // 63: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	50,  // 64: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	51,  // 65: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	52,  // 66: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	53,  // 67: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	56,  // 68: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	57,  // 69: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	58,  // 70: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	60,  // 71: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	64,  // 72: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	65,  // 73: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	66,  // 74: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	67,  // 75: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	55,  // 76: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	36,  // 77: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
-	36,  // 78: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
-	38,  // 79: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
-	54,  // 80: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
-	29,  // 81: mobula.v1.Command.commit_checkpoint:type_name -> mobula.v1.CommitCheckpoint
-	24,  // 82: mobula.v1.Command.replace_actor:type_name -> mobula.v1.ReplaceActor
-	15,  // 83: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	17,  // 84: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	19,  // 85: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	15,  // 86: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	15,  // 87: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	16,  // 88: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	109, // 89: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	15,  // 90: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
-	3,   // 91: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	16,  // 92: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	15,  // 93: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	15,  // 94: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	16,  // 95: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	31,  // 96: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
-	11,  // 97: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
-	12,  // 98: mobula.v1.ClaimActor.kind:type_name -> mobula.v1.ClaimActor.Kind
-	15,  // 99: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
-	15,  // 100: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
-	15,  // 101: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	40,  // 102: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	15,  // 103: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	59,  // 104: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
-	5,   // 105: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	61,  // 106: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	63,  // 107: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	62,  // 108: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	79,  // 109: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	14,  // 110: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	59,  // 111: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
-	6,   // 112: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	41,  // 113: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	15,  // 114: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
-	68,  // 115: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	69,  // 116: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	15,  // 117: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	73,  // 118: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	74,  // 119: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	75,  // 120: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	38,  // 121: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
-	68,  // 122: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	59,  // 123: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	62,  // 124: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	78,  // 125: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	14,  // 126: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	76,  // 127: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	77,  // 128: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	72,  // 129: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	80,  // 130: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	89,  // 131: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	69,  // 132: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	70,  // 133: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
-	7,   // 134: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	13,  // 135: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	14,  // 136: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
-	7,   // 137: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	13,  // 138: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	14,  // 139: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	13,  // 140: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	89,  // 141: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 142: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	13,  // 143: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	14,  // 144: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	15,  // 145: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	72,  // 146: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	59,  // 147: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	15,  // 148: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	17,  // 149: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	15,  // 150: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	17,  // 151: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	19,  // 152: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	98,  // 153: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	15,  // 154: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	15,  // 155: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	100, // 156: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	113, // 157: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	100, // 158: mobula.v1.PlaceBundlesRequest.kept:type_name -> mobula.v1.BundleDemand
-	17,  // 159: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	19,  // 160: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	98,  // 161: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	104, // 162: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	15,  // 163: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	17,  // 164: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	15,  // 165: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	81,  // 166: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	83,  // 167: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	85,  // 168: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	87,  // 169: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	90,  // 170: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	92,  // 171: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	94,  // 172: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	96,  // 173: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	99,  // 174: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	102, // 175: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	105, // 176: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	107, // 177: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	82,  // 178: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	84,  // 179: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	86,  // 180: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	88,  // 181: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	91,  // 182: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	93,  // 183: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	95,  // 184: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	97,  // 185: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	101, // 186: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	103, // 187: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	106, // 188: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	108, // 189: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	178, // [178:190] is the sub-list for method output_type
-	166, // [166:178] is the sub-list for method input_type
-	166, // [166:166] is the sub-list for extension type_name
-	166, // [166:166] is the sub-list for extension extendee
-	0,   // [0:166] is the sub-list for field type_name
+	112, // 37: mobula.v1.CallerRecord.place:type_name -> mobula.v1.CallerPlace
+	110, // 38: mobula.v1.CommitCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
+	26,  // 39: mobula.v1.CommitCheckpoint.state:type_name -> mobula.v1.CheckpointState
+	110, // 40: mobula.v1.CommitCheckpoint.previous:type_name -> mobula.v1.CheckpointVersion
+	27,  // 41: mobula.v1.CommitCheckpoint.callers:type_name -> mobula.v1.CallerRecord
+	22,  // 42: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
+	109, // 43: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	111, // 44: mobula.v1.Will.owners:type_name -> mobula.v1.ObjectsAt
+	35,  // 45: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
+	111, // 46: mobula.v1.DetachedActor.owners:type_name -> mobula.v1.ObjectsAt
+	35,  // 47: mobula.v1.DetachedActor.arguments:type_name -> mobula.v1.StoredCode
+	15,  // 48: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
+	15,  // 49: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
+	37,  // 50: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
+	15,  // 51: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
+	15,  // 52: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
+	113, // 53: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
+	15,  // 54: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
+	113, // 55: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
+	15,  // 56: mobula.v1.LineageRecord.owner:type_name -> mobula.v1.NodeRef
+	42,  // 57: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	43,  // 58: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	44,  // 59: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	45,  // 60: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	46,  // 61: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	47,  // 62: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	48,  // 63: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	49,  // 64: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	50,  // 65: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	51,  // 66: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	52,  // 67: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	53,  // 68: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	56,  // 69: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	57,  // 70: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	58,  // 71: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	60,  // 72: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	64,  // 73: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	65,  // 74: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	66,  // 75: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	67,  // 76: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	55,  // 77: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	36,  // 78: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
+	36,  // 79: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
+	38,  // 80: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
+	54,  // 81: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
+	29,  // 82: mobula.v1.Command.commit_checkpoint:type_name -> mobula.v1.CommitCheckpoint
+	24,  // 83: mobula.v1.Command.replace_actor:type_name -> mobula.v1.ReplaceActor
+	15,  // 84: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	17,  // 85: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	19,  // 86: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	15,  // 87: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	15,  // 88: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	16,  // 89: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	109, // 90: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	15,  // 91: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	3,   // 92: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
+	16,  // 93: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	15,  // 94: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	15,  // 95: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	16,  // 96: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	31,  // 97: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	11,  // 98: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
+	12,  // 99: mobula.v1.ClaimActor.kind:type_name -> mobula.v1.ClaimActor.Kind
+	15,  // 100: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
+	15,  // 101: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
+	15,  // 102: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	40,  // 103: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	15,  // 104: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	59,  // 105: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	5,   // 106: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
+	61,  // 107: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	63,  // 108: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	62,  // 109: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	79,  // 110: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	14,  // 111: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	59,  // 112: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	6,   // 113: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
+	41,  // 114: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	15,  // 115: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
+	68,  // 116: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	69,  // 117: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	15,  // 118: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	73,  // 119: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	74,  // 120: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	75,  // 121: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	38,  // 122: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
+	68,  // 123: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	59,  // 124: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	62,  // 125: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	78,  // 126: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	14,  // 127: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	76,  // 128: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	77,  // 129: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	72,  // 130: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	80,  // 131: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	89,  // 132: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	69,  // 133: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	70,  // 134: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	7,   // 135: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	13,  // 136: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	14,  // 137: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	7,   // 138: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
+	13,  // 139: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	14,  // 140: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	13,  // 141: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	89,  // 142: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 143: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	13,  // 144: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	14,  // 145: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	15,  // 146: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	72,  // 147: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	59,  // 148: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	15,  // 149: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	17,  // 150: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	15,  // 151: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	17,  // 152: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	19,  // 153: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	98,  // 154: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	15,  // 155: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	15,  // 156: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	100, // 157: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	114, // 158: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	100, // 159: mobula.v1.PlaceBundlesRequest.kept:type_name -> mobula.v1.BundleDemand
+	17,  // 160: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	19,  // 161: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	98,  // 162: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	104, // 163: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	15,  // 164: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	17,  // 165: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	15,  // 166: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	81,  // 167: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	83,  // 168: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	85,  // 169: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	87,  // 170: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	90,  // 171: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	92,  // 172: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	94,  // 173: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	96,  // 174: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	99,  // 175: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	102, // 176: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	105, // 177: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	107, // 178: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	82,  // 179: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	84,  // 180: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	86,  // 181: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	88,  // 182: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	91,  // 183: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	93,  // 184: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	95,  // 185: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	97,  // 186: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	101, // 187: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	103, // 188: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	106, // 189: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	108, // 190: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	179, // [179:191] is the sub-list for method output_type
+	167, // [167:179] is the sub-list for method input_type
+	167, // [167:167] is the sub-list for extension type_name
+	167, // [167:167] is the sub-list for extension extendee
+	0,   // [0:167] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }

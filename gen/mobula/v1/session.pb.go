@@ -3807,6 +3807,7 @@ type PeerRequest struct {
 	//	*PeerRequest_SummarizeHolds
 	//	*PeerRequest_CopyCheckpoint
 	//	*PeerRequest_CopyProgram
+	//	*PeerRequest_CheckCallers
 	Kind          isPeerRequest_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3948,6 +3949,15 @@ func (x *PeerRequest) GetCopyProgram() *CopyProgram {
 	return nil
 }
 
+func (x *PeerRequest) GetCheckCallers() *CheckCallers {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_CheckCallers); ok {
+			return x.CheckCallers
+		}
+	}
+	return nil
+}
+
 type isPeerRequest_Kind interface {
 	isPeerRequest_Kind()
 }
@@ -4008,6 +4018,11 @@ type PeerRequest_CopyProgram struct {
 	CopyProgram *CopyProgram `protobuf:"bytes,11,opt,name=copy_program,json=copyProgram,proto3,oneof"`
 }
 
+type PeerRequest_CheckCallers struct {
+	// Which calls of durable actors the receiver may still retry.
+	CheckCallers *CheckCallers `protobuf:"bytes,20,opt,name=check_callers,json=checkCallers,proto3,oneof"`
+}
+
 func (*PeerRequest_AnnounceRetry) isPeerRequest_Kind() {}
 
 func (*PeerRequest_KeepActorSpec) isPeerRequest_Kind() {}
@@ -4029,6 +4044,8 @@ func (*PeerRequest_SummarizeHolds) isPeerRequest_Kind() {}
 func (*PeerRequest_CopyCheckpoint) isPeerRequest_Kind() {}
 
 func (*PeerRequest_CopyProgram) isPeerRequest_Kind() {}
+
+func (*PeerRequest_CheckCallers) isPeerRequest_Kind() {}
 
 // CopyCheckpoint names the file of a large checkpoint.
 type CopyCheckpoint struct {
@@ -4177,7 +4194,9 @@ type PeerAnswer struct {
 	// For replace_orphan.
 	NameOutcome NameOutcome `protobuf:"varint,3,opt,name=name_outcome,json=nameOutcome,proto3,enum=mobula.v1.NameOutcome" json:"name_outcome,omitempty"`
 	// For summarize_holds: an encoded HoldSummary, compressed with DEFLATE.
-	Summary       []byte `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
+	Summary []byte `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"`
+	// For check_callers. A process of another epoch is left out.
+	Callers       []*CallerStatus `protobuf:"bytes,20,rep,name=callers,proto3" json:"callers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4236,6 +4255,13 @@ func (x *PeerAnswer) GetNameOutcome() NameOutcome {
 func (x *PeerAnswer) GetSummary() []byte {
 	if x != nil {
 		return x.Summary
+	}
+	return nil
+}
+
+func (x *PeerAnswer) GetCallers() []*CallerStatus {
+	if x != nil {
+		return x.Callers
 	}
 	return nil
 }
@@ -6903,12 +6929,14 @@ type CallOrigin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A number for the process that has made the call.
 	Caller uint64 `protobuf:"fixed64,1,opt,name=caller,proto3" json:"caller,omitempty"`
-	// When the call was first submitted. It is the same in every attempt.
+	// When the call was first sent. It stays the same in later attempts, unless the actor's node has returned an attempt that has no effect.
 	SubmittedUnixNs int64 `protobuf:"fixed64,2,opt,name=submitted_unix_ns,json=submittedUnixNs,proto3" json:"submitted_unix_ns,omitempty"`
 	// The caller has the answers to the calls that it has submitted before this time; 0 if that is not known.
 	AnsweredBeforeUnixNs int64 `protobuf:"fixed64,3,opt,name=answered_before_unix_ns,json=answeredBeforeUnixNs,proto3" json:"answered_before_unix_ns,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Where that process is. Version 0.4.0 does not set it.
+	Place         *CallerPlace `protobuf:"bytes,4,opt,name=place,proto3" json:"place,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CallOrigin) Reset() {
@@ -6962,6 +6990,187 @@ func (x *CallOrigin) GetAnsweredBeforeUnixNs() int64 {
 	return 0
 }
 
+func (x *CallOrigin) GetPlace() *CallerPlace {
+	if x != nil {
+		return x.Place
+	}
+	return nil
+}
+
+// CallerPlace names the node that retries the calls of a process, and the job of that process.
+type CallerPlace struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node, 16 bytes.
+	NodeId []byte `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Its epoch.
+	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The job, 16 bytes.
+	JobId         []byte `protobuf:"bytes,3,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerPlace) Reset() {
+	*x = CallerPlace{}
+	mi := &file_mobula_v1_session_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerPlace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerPlace) ProtoMessage() {}
+
+func (x *CallerPlace) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerPlace.ProtoReflect.Descriptor instead.
+func (*CallerPlace) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *CallerPlace) GetNodeId() []byte {
+	if x != nil {
+		return x.NodeId
+	}
+	return nil
+}
+
+func (x *CallerPlace) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *CallerPlace) GetJobId() []byte {
+	if x != nil {
+		return x.JobId
+	}
+	return nil
+}
+
+// CheckCallers asks about processes for which durable actors keep answers.
+type CheckCallers struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The processes, each with its number and its place; at most 4,096.
+	Callers       []*CallOrigin `protobuf:"bytes,1,rep,name=callers,proto3" json:"callers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckCallers) Reset() {
+	*x = CheckCallers{}
+	mi := &file_mobula_v1_session_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckCallers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckCallers) ProtoMessage() {}
+
+func (x *CheckCallers) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckCallers.ProtoReflect.Descriptor instead.
+func (*CheckCallers) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *CheckCallers) GetCallers() []*CallOrigin {
+	if x != nil {
+		return x.Callers
+	}
+	return nil
+}
+
+// CallerStatus says which calls of a process its node may still retry.
+type CallerStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// CallOrigin.caller.
+	Caller uint64 `protobuf:"fixed64,1,opt,name=caller,proto3" json:"caller,omitempty"`
+	// As in CallOrigin, for all actors.
+	AnsweredBeforeUnixNs int64 `protobuf:"fixed64,2,opt,name=answered_before_unix_ns,json=answeredBeforeUnixNs,proto3" json:"answered_before_unix_ns,omitempty"`
+	// The process has exited, and none of its calls will ever be retried or reconstructed.
+	Gone          bool `protobuf:"varint,3,opt,name=gone,proto3" json:"gone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallerStatus) Reset() {
+	*x = CallerStatus{}
+	mi := &file_mobula_v1_session_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallerStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallerStatus) ProtoMessage() {}
+
+func (x *CallerStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_session_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallerStatus.ProtoReflect.Descriptor instead.
+func (*CallerStatus) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *CallerStatus) GetCaller() uint64 {
+	if x != nil {
+		return x.Caller
+	}
+	return 0
+}
+
+func (x *CallerStatus) GetAnsweredBeforeUnixNs() int64 {
+	if x != nil {
+		return x.AnsweredBeforeUnixNs
+	}
+	return 0
+}
+
+func (x *CallerStatus) GetGone() bool {
+	if x != nil {
+		return x.Gone
+	}
+	return false
+}
+
 // Checkpoint gives the node an actor's state, for the actor's next incarnation. It replaces the previous checkpoint.
 type Checkpoint struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6985,7 +7194,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_mobula_v1_session_proto_msgTypes[62]
+	mi := &file_mobula_v1_session_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6997,7 +7206,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[62]
+	mi := &file_mobula_v1_session_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7010,7 +7219,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{62}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Checkpoint) GetActorId() []byte {
@@ -7087,7 +7296,7 @@ type Done struct {
 
 func (x *Done) Reset() {
 	*x = Done{}
-	mi := &file_mobula_v1_session_proto_msgTypes[63]
+	mi := &file_mobula_v1_session_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7099,7 +7308,7 @@ func (x *Done) String() string {
 func (*Done) ProtoMessage() {}
 
 func (x *Done) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[63]
+	mi := &file_mobula_v1_session_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7112,7 +7321,7 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{63}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Done) GetHandle() uint64 {
@@ -7189,7 +7398,7 @@ type Yield struct {
 
 func (x *Yield) Reset() {
 	*x = Yield{}
-	mi := &file_mobula_v1_session_proto_msgTypes[64]
+	mi := &file_mobula_v1_session_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7201,7 +7410,7 @@ func (x *Yield) String() string {
 func (*Yield) ProtoMessage() {}
 
 func (x *Yield) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[64]
+	mi := &file_mobula_v1_session_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7214,7 +7423,7 @@ func (x *Yield) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Yield.ProtoReflect.Descriptor instead.
 func (*Yield) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{64}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Yield) GetHandle() uint64 {
@@ -7255,7 +7464,7 @@ type Consumed struct {
 
 func (x *Consumed) Reset() {
 	*x = Consumed{}
-	mi := &file_mobula_v1_session_proto_msgTypes[65]
+	mi := &file_mobula_v1_session_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7267,7 +7476,7 @@ func (x *Consumed) String() string {
 func (*Consumed) ProtoMessage() {}
 
 func (x *Consumed) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[65]
+	mi := &file_mobula_v1_session_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7280,7 +7489,7 @@ func (x *Consumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumed.ProtoReflect.Descriptor instead.
 func (*Consumed) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{65}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Consumed) GetObjectId() []byte {
@@ -7325,7 +7534,7 @@ type Blocked struct {
 
 func (x *Blocked) Reset() {
 	*x = Blocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[66]
+	mi := &file_mobula_v1_session_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7337,7 +7546,7 @@ func (x *Blocked) String() string {
 func (*Blocked) ProtoMessage() {}
 
 func (x *Blocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[66]
+	mi := &file_mobula_v1_session_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7350,7 +7559,7 @@ func (x *Blocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Blocked.ProtoReflect.Descriptor instead.
 func (*Blocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{66}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Blocked) GetHandle() uint64 {
@@ -7401,7 +7610,7 @@ type Awaited struct {
 
 func (x *Awaited) Reset() {
 	*x = Awaited{}
-	mi := &file_mobula_v1_session_proto_msgTypes[67]
+	mi := &file_mobula_v1_session_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7413,7 +7622,7 @@ func (x *Awaited) String() string {
 func (*Awaited) ProtoMessage() {}
 
 func (x *Awaited) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[67]
+	mi := &file_mobula_v1_session_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7426,7 +7635,7 @@ func (x *Awaited) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Awaited.ProtoReflect.Descriptor instead.
 func (*Awaited) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{67}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *Awaited) GetObjectIds() []byte {
@@ -7456,7 +7665,7 @@ type Unblocked struct {
 
 func (x *Unblocked) Reset() {
 	*x = Unblocked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[68]
+	mi := &file_mobula_v1_session_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7468,7 +7677,7 @@ func (x *Unblocked) String() string {
 func (*Unblocked) ProtoMessage() {}
 
 func (x *Unblocked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[68]
+	mi := &file_mobula_v1_session_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7481,7 +7690,7 @@ func (x *Unblocked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unblocked.ProtoReflect.Descriptor instead.
 func (*Unblocked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{68}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Unblocked) GetHandle() uint64 {
@@ -7509,7 +7718,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_mobula_v1_session_proto_msgTypes[69]
+	mi := &file_mobula_v1_session_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7521,7 +7730,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[69]
+	mi := &file_mobula_v1_session_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7534,7 +7743,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{69}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Revoke) GetLane() uint32 {
@@ -7557,7 +7766,7 @@ type Revoked struct {
 
 func (x *Revoked) Reset() {
 	*x = Revoked{}
-	mi := &file_mobula_v1_session_proto_msgTypes[70]
+	mi := &file_mobula_v1_session_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7569,7 +7778,7 @@ func (x *Revoked) String() string {
 func (*Revoked) ProtoMessage() {}
 
 func (x *Revoked) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[70]
+	mi := &file_mobula_v1_session_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7582,7 +7791,7 @@ func (x *Revoked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoked.ProtoReflect.Descriptor instead.
 func (*Revoked) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{70}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Revoked) GetLane() uint32 {
@@ -7612,7 +7821,7 @@ type CancelTask struct {
 
 func (x *CancelTask) Reset() {
 	*x = CancelTask{}
-	mi := &file_mobula_v1_session_proto_msgTypes[71]
+	mi := &file_mobula_v1_session_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7624,7 +7833,7 @@ func (x *CancelTask) String() string {
 func (*CancelTask) ProtoMessage() {}
 
 func (x *CancelTask) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[71]
+	mi := &file_mobula_v1_session_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7637,7 +7846,7 @@ func (x *CancelTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTask.ProtoReflect.Descriptor instead.
 func (*CancelTask) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{71}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CancelTask) GetHandle() uint64 {
@@ -7672,7 +7881,7 @@ type ActorGone struct {
 
 func (x *ActorGone) Reset() {
 	*x = ActorGone{}
-	mi := &file_mobula_v1_session_proto_msgTypes[72]
+	mi := &file_mobula_v1_session_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7684,7 +7893,7 @@ func (x *ActorGone) String() string {
 func (*ActorGone) ProtoMessage() {}
 
 func (x *ActorGone) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[72]
+	mi := &file_mobula_v1_session_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7697,7 +7906,7 @@ func (x *ActorGone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActorGone.ProtoReflect.Descriptor instead.
 func (*ActorGone) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{72}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ActorGone) GetActorId() []byte {
@@ -7739,7 +7948,7 @@ type Exit struct {
 
 func (x *Exit) Reset() {
 	*x = Exit{}
-	mi := &file_mobula_v1_session_proto_msgTypes[73]
+	mi := &file_mobula_v1_session_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7751,7 +7960,7 @@ func (x *Exit) String() string {
 func (*Exit) ProtoMessage() {}
 
 func (x *Exit) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_session_proto_msgTypes[73]
+	mi := &file_mobula_v1_session_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7764,7 +7973,7 @@ func (x *Exit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exit.ProtoReflect.Descriptor instead.
 func (*Exit) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_session_proto_rawDescGZIP(), []int{73}
+	return file_mobula_v1_session_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Exit) GetReason() string {
@@ -8080,7 +8289,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x04peer\x18Z \x01(\v2\x16.mobula.v1.PeerRequestH\x00R\x04peer\x12\x1d\n" +
 	"\n" +
 	"block_data\x183 \x01(\fR\tblockDataB\x06\n" +
-	"\x04kind\"\xf4\x04\n" +
+	"\x04kind\"\xb4\x05\n" +
 	"\vPeerRequest\x12@\n" +
 	"\x0eannounce_retry\x18\x01 \x01(\v2\x17.mobula.v1.TaskAttemptsH\x00R\rannounceRetry\x12(\n" +
 	"\x0fkeep_actor_spec\x18\x02 \x01(\fH\x00R\rkeepActorSpec\x12.\n" +
@@ -8095,7 +8304,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0fsummarize_holds\x18\t \x01(\v2\x19.mobula.v1.SummarizeHoldsH\x00R\x0esummarizeHolds\x12D\n" +
 	"\x0fcopy_checkpoint\x18\n" +
 	" \x01(\v2\x19.mobula.v1.CopyCheckpointH\x00R\x0ecopyCheckpoint\x12;\n" +
-	"\fcopy_program\x18\v \x01(\v2\x16.mobula.v1.CopyProgramH\x00R\vcopyProgramB\x06\n" +
+	"\fcopy_program\x18\v \x01(\v2\x16.mobula.v1.CopyProgramH\x00R\vcopyProgram\x12>\n" +
+	"\rcheck_callers\x18\x14 \x01(\v2\x17.mobula.v1.CheckCallersH\x00R\fcheckCallersB\x06\n" +
 	"\x04kind\"\xa9\x01\n" +
 	"\x0eCopyCheckpoint\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x126\n" +
@@ -8105,13 +8315,14 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\aaddress\x18\x05 \x01(\tR\aaddress\"?\n" +
 	"\vCopyProgram\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress\"\x9f\x01\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\"\xd2\x01\n" +
 	"\n" +
 	"PeerAnswer\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12!\n" +
 	"\fgroup_unused\x18\x02 \x01(\bR\vgroupUnused\x129\n" +
 	"\fname_outcome\x18\x03 \x01(\x0e2\x16.mobula.v1.NameOutcomeR\vnameOutcome\x12\x18\n" +
-	"\asummary\x18\x04 \x01(\fR\asummary\"l\n" +
+	"\asummary\x18\x04 \x01(\fR\asummary\x121\n" +
+	"\acallers\x18\x14 \x03(\v2\x17.mobula.v1.CallerStatusR\acallers\"l\n" +
 	"\bTakeOver\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\fR\x05jobId\x12*\n" +
 	"\x04lost\x18\x02 \x03(\v2\x16.mobula.v1.PeerAddressR\x04lost\x12\x1d\n" +
@@ -8365,12 +8576,23 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"sentUnixNs\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x87\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xb5\x01\n" +
 	"\n" +
 	"CallOrigin\x12\x16\n" +
 	"\x06caller\x18\x01 \x01(\x06R\x06caller\x12*\n" +
 	"\x11submitted_unix_ns\x18\x02 \x01(\x10R\x0fsubmittedUnixNs\x125\n" +
-	"\x17answered_before_unix_ns\x18\x03 \x01(\x10R\x14answeredBeforeUnixNs\"\xe1\x01\n" +
+	"\x17answered_before_unix_ns\x18\x03 \x01(\x10R\x14answeredBeforeUnixNs\x12,\n" +
+	"\x05place\x18\x04 \x01(\v2\x16.mobula.v1.CallerPlaceR\x05place\"S\n" +
+	"\vCallerPlace\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x15\n" +
+	"\x06job_id\x18\x03 \x01(\fR\x05jobId\"?\n" +
+	"\fCheckCallers\x12/\n" +
+	"\acallers\x18\x01 \x03(\v2\x15.mobula.v1.CallOriginR\acallers\"q\n" +
+	"\fCallerStatus\x12\x16\n" +
+	"\x06caller\x18\x01 \x01(\x06R\x06caller\x125\n" +
+	"\x17answered_before_unix_ns\x18\x02 \x01(\x10R\x14answeredBeforeUnixNs\x12\x12\n" +
+	"\x04gone\x18\x03 \x01(\bR\x04gone\"\xe1\x01\n" +
 	"\n" +
 	"Checkpoint\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12\x1b\n" +
@@ -8514,7 +8736,7 @@ func file_mobula_v1_session_proto_rawDescGZIP() []byte {
 }
 
 var file_mobula_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
-var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_mobula_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_mobula_v1_session_proto_goTypes = []any{
 	(FrameKind)(0),                // 0: mobula.v1.FrameKind
 	(Role)(0),                     // 1: mobula.v1.Role
@@ -8590,48 +8812,51 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(*Collect)(nil),               // 71: mobula.v1.Collect
 	(*Execute)(nil),               // 72: mobula.v1.Execute
 	(*CallOrigin)(nil),            // 73: mobula.v1.CallOrigin
-	(*Checkpoint)(nil),            // 74: mobula.v1.Checkpoint
-	(*Done)(nil),                  // 75: mobula.v1.Done
-	(*Yield)(nil),                 // 76: mobula.v1.Yield
-	(*Consumed)(nil),              // 77: mobula.v1.Consumed
-	(*Blocked)(nil),               // 78: mobula.v1.Blocked
-	(*Awaited)(nil),               // 79: mobula.v1.Awaited
-	(*Unblocked)(nil),             // 80: mobula.v1.Unblocked
-	(*Revoke)(nil),                // 81: mobula.v1.Revoke
-	(*Revoked)(nil),               // 82: mobula.v1.Revoked
-	(*CancelTask)(nil),            // 83: mobula.v1.CancelTask
-	(*ActorGone)(nil),             // 84: mobula.v1.ActorGone
-	(*Exit)(nil),                  // 85: mobula.v1.Exit
-	nil,                           // 86: mobula.v1.Hello.WorkerEnvEntry
-	nil,                           // 87: mobula.v1.HoldSummary.HoldersEntry
-	nil,                           // 88: mobula.v1.Bundle.ResourcesEntry
-	nil,                           // 89: mobula.v1.Bundle.LabelSelectorEntry
-	nil,                           // 90: mobula.v1.Bundle.NodeResourcesEntry
-	nil,                           // 91: mobula.v1.Reply.TotalEntry
-	nil,                           // 92: mobula.v1.Reply.AvailableEntry
-	nil,                           // 93: mobula.v1.Reply.NodeLabelsEntry
-	nil,                           // 94: mobula.v1.Execute.ResourcesEntry
-	(Language)(0),                 // 95: mobula.v1.Language
-	(*ErrorValue)(nil),            // 96: mobula.v1.ErrorValue
-	(*RefArg)(nil),                // 97: mobula.v1.RefArg
-	(*Block)(nil),                 // 98: mobula.v1.Block
-	(*CheckpointVersion)(nil),     // 99: mobula.v1.CheckpointVersion
-	(*Template)(nil),              // 100: mobula.v1.Template
-	(*ResolvedArg)(nil),           // 101: mobula.v1.ResolvedArg
+	(*CallerPlace)(nil),           // 74: mobula.v1.CallerPlace
+	(*CheckCallers)(nil),          // 75: mobula.v1.CheckCallers
+	(*CallerStatus)(nil),          // 76: mobula.v1.CallerStatus
+	(*Checkpoint)(nil),            // 77: mobula.v1.Checkpoint
+	(*Done)(nil),                  // 78: mobula.v1.Done
+	(*Yield)(nil),                 // 79: mobula.v1.Yield
+	(*Consumed)(nil),              // 80: mobula.v1.Consumed
+	(*Blocked)(nil),               // 81: mobula.v1.Blocked
+	(*Awaited)(nil),               // 82: mobula.v1.Awaited
+	(*Unblocked)(nil),             // 83: mobula.v1.Unblocked
+	(*Revoke)(nil),                // 84: mobula.v1.Revoke
+	(*Revoked)(nil),               // 85: mobula.v1.Revoked
+	(*CancelTask)(nil),            // 86: mobula.v1.CancelTask
+	(*ActorGone)(nil),             // 87: mobula.v1.ActorGone
+	(*Exit)(nil),                  // 88: mobula.v1.Exit
+	nil,                           // 89: mobula.v1.Hello.WorkerEnvEntry
+	nil,                           // 90: mobula.v1.HoldSummary.HoldersEntry
+	nil,                           // 91: mobula.v1.Bundle.ResourcesEntry
+	nil,                           // 92: mobula.v1.Bundle.LabelSelectorEntry
+	nil,                           // 93: mobula.v1.Bundle.NodeResourcesEntry
+	nil,                           // 94: mobula.v1.Reply.TotalEntry
+	nil,                           // 95: mobula.v1.Reply.AvailableEntry
+	nil,                           // 96: mobula.v1.Reply.NodeLabelsEntry
+	nil,                           // 97: mobula.v1.Execute.ResourcesEntry
+	(Language)(0),                 // 98: mobula.v1.Language
+	(*ErrorValue)(nil),            // 99: mobula.v1.ErrorValue
+	(*RefArg)(nil),                // 100: mobula.v1.RefArg
+	(*Block)(nil),                 // 101: mobula.v1.Block
+	(*CheckpointVersion)(nil),     // 102: mobula.v1.CheckpointVersion
+	(*Template)(nil),              // 103: mobula.v1.Template
+	(*ResolvedArg)(nil),           // 104: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,   // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
-	95,  // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
+	98,  // 1: mobula.v1.Hello.language:type_name -> mobula.v1.Language
 	12,  // 2: mobula.v1.Hello.functions:type_name -> mobula.v1.FunctionInfo
-	86,  // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
+	89,  // 3: mobula.v1.Hello.worker_env:type_name -> mobula.v1.Hello.WorkerEnvEntry
 	14,  // 4: mobula.v1.Welcome.limits:type_name -> mobula.v1.Limits
-	96,  // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
-	96,  // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
-	97,  // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
+	99,  // 5: mobula.v1.Refused.error:type_name -> mobula.v1.ErrorValue
+	99,  // 6: mobula.v1.Goodbye.error:type_name -> mobula.v1.ErrorValue
+	100, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	20,  // 8: mobula.v1.Submit.attempts:type_name -> mobula.v1.TaskAttempts
 	73,  // 9: mobula.v1.Submit.origin:type_name -> mobula.v1.CallOrigin
 	2,   // 10: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	96,  // 11: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	99,  // 11: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
 	6,   // 12: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
 	4,   // 13: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
 	7,   // 14: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
@@ -8651,7 +8876,7 @@ var file_mobula_v1_session_proto_depIdxs = []int32{
 	48,  // 28: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
 	44,  // 29: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
 	42,  // 30: mobula.v1.Query.renew_holds:type_name -> mobula.v1.RenewHolds
-	98,  // 31: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	101, // 31: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
 	33,  // 32: mobula.v1.Query.peer:type_name -> mobula.v1.PeerRequest
 	20,  // 33: mobula.v1.PeerRequest.announce_retry:type_name -> mobula.v1.TaskAttempts
 	37,  // 34: mobula.v1.PeerRequest.take_over:type_name -> mobula.v1.TakeOver
@@ -8659,49 +8884,53 @@ var file_mobula_v1_session_proto_depIdxs = []int32{
 	39,  // 36: mobula.v1.PeerRequest.summarize_holds:type_name -> mobula.v1.SummarizeHolds
 	34,  // 37: mobula.v1.PeerRequest.copy_checkpoint:type_name -> mobula.v1.CopyCheckpoint
 	35,  // 38: mobula.v1.PeerRequest.copy_program:type_name -> mobula.v1.CopyProgram
-	99,  // 39: mobula.v1.CopyCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
-	3,   // 40: mobula.v1.PeerAnswer.name_outcome:type_name -> mobula.v1.NameOutcome
-	46,  // 41: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
-	41,  // 42: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
-	87,  // 43: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
-	46,  // 44: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
-	9,   // 45: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
-	46,  // 46: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
-	51,  // 47: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	5,   // 48: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	88,  // 49: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	89,  // 50: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	90,  // 51: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	5,   // 52: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	10,  // 53: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	51,  // 54: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	11,  // 55: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	96,  // 56: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	63,  // 57: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	64,  // 58: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	91,  // 59: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	92,  // 60: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	54,  // 61: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	56,  // 62: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	93,  // 63: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	43,  // 64: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
-	45,  // 65: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
-	36,  // 66: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
-	100, // 67: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	96,  // 68: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	98,  // 69: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	101, // 70: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	94,  // 71: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	101, // 72: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	99,  // 73: mobula.v1.Checkpoint.version:type_name -> mobula.v1.CheckpointVersion
-	79,  // 74: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	79,  // 75: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	96,  // 76: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	77,  // [77:77] is the sub-list for method output_type
-	77,  // [77:77] is the sub-list for method input_type
-	77,  // [77:77] is the sub-list for extension type_name
-	77,  // [77:77] is the sub-list for extension extendee
-	0,   // [0:77] is the sub-list for field type_name
+	75,  // 39: mobula.v1.PeerRequest.check_callers:type_name -> mobula.v1.CheckCallers
+	102, // 40: mobula.v1.CopyCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
+	3,   // 41: mobula.v1.PeerAnswer.name_outcome:type_name -> mobula.v1.NameOutcome
+	76,  // 42: mobula.v1.PeerAnswer.callers:type_name -> mobula.v1.CallerStatus
+	46,  // 43: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
+	41,  // 44: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
+	90,  // 45: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
+	46,  // 46: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
+	9,   // 47: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
+	46,  // 48: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
+	51,  // 49: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	5,   // 50: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	91,  // 51: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	92,  // 52: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	93,  // 53: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	5,   // 54: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	10,  // 55: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	51,  // 56: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	11,  // 57: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	99,  // 58: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	63,  // 59: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	64,  // 60: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	94,  // 61: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	95,  // 62: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	54,  // 63: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	56,  // 64: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	96,  // 65: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	43,  // 66: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
+	45,  // 67: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
+	36,  // 68: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
+	103, // 69: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	99,  // 70: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	101, // 71: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	104, // 72: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	97,  // 73: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	104, // 74: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	74,  // 75: mobula.v1.CallOrigin.place:type_name -> mobula.v1.CallerPlace
+	73,  // 76: mobula.v1.CheckCallers.callers:type_name -> mobula.v1.CallOrigin
+	102, // 77: mobula.v1.Checkpoint.version:type_name -> mobula.v1.CheckpointVersion
+	82,  // 78: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	82,  // 79: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	99,  // 80: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	81,  // [81:81] is the sub-list for method output_type
+	81,  // [81:81] is the sub-list for method input_type
+	81,  // [81:81] is the sub-list for extension type_name
+	81,  // [81:81] is the sub-list for extension extendee
+	0,   // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -8746,6 +8975,7 @@ func file_mobula_v1_session_proto_init() {
 		(*PeerRequest_SummarizeHolds)(nil),
 		(*PeerRequest_CopyCheckpoint)(nil),
 		(*PeerRequest_CopyProgram)(nil),
+		(*PeerRequest_CheckCallers)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -8753,7 +8983,7 @@ func file_mobula_v1_session_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_session_proto_rawDesc), len(file_mobula_v1_session_proto_rawDesc)),
 			NumEnums:      12,
-			NumMessages:   83,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

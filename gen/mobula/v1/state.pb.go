@@ -1087,8 +1087,10 @@ type NodeInfo struct {
 	LineageOverBudget uint64 `protobuf:"varint,13,opt,name=lineage_over_budget,json=lineageOverBudget,proto3" json:"lineage_over_budget,omitempty"`
 	// How often a full budget or a full table has kept it from recording an object that another node keeps.
 	RecordsOverBudget uint64 `protobuf:"varint,14,opt,name=records_over_budget,json=recordsOverBudget,proto3" json:"records_over_budget,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The highest CommandResult.checkpoint_table_percent that its commits have got lately, or 0. It is set whenever store is.
+	CheckpointTablePercent uint32 `protobuf:"varint,20,opt,name=checkpoint_table_percent,json=checkpointTablePercent,proto3" json:"checkpoint_table_percent,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *NodeInfo) Reset() {
@@ -1215,6 +1217,13 @@ func (x *NodeInfo) GetLineageOverBudget() uint64 {
 func (x *NodeInfo) GetRecordsOverBudget() uint64 {
 	if x != nil {
 		return x.RecordsOverBudget
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetCheckpointTablePercent() uint32 {
+	if x != nil {
+		return x.CheckpointTablePercent
 	}
 	return 0
 }
@@ -2590,9 +2599,9 @@ type ActorInfo struct {
 	FallbackStrategy []string `protobuf:"bytes,17,rep,name=fallback_strategy,json=fallbackStrategy,proto3" json:"fallback_strategy,omitempty"`
 	// Whether it has the option durable.
 	Durable bool `protobuf:"varint,18,opt,name=durable,proto3" json:"durable,omitempty"`
-	// The size of the state in its committed checkpoint; 0 if it has none.
+	// The size of the state in its committed checkpoint; 0 if it has none. It is set only if the request has `actor_id`.
 	CheckpointBytes uint64 `protobuf:"varint,19,opt,name=checkpoint_bytes,json=checkpointBytes,proto3" json:"checkpoint_bytes,omitempty"`
-	// When that state was committed, Unix time in nanoseconds; 0 if that is not known.
+	// When that state was committed, Unix time in nanoseconds; 0 if that is not known. It is set only with `actor_id` too.
 	CheckpointUnixNs int64 `protobuf:"varint,20,opt,name=checkpoint_unix_ns,json=checkpointUnixNs,proto3" json:"checkpoint_unix_ns,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -5702,7 +5711,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\tR\bspillDir\x12\x1d\n" +
 	"\n" +
 	"sent_bytes\x18\v \x01(\x04R\tsentBytes\x12%\n" +
-	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xa7\x04\n" +
+	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xe1\x04\n" +
 	"\bNodeInfo\x12-\n" +
 	"\x06record\x18\x01 \x01(\v2\x15.mobula.v1.NodeRecordR\x06record\x124\n" +
 	"\tresources\x18\x02 \x03(\v2\x16.mobula.v1.ResourceUseR\tresources\x12)\n" +
@@ -5718,7 +5727,8 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\rlisting_limit\x18\v \x01(\rR\flistingLimit\x122\n" +
 	"\bproblems\x18\f \x03(\v2\x16.mobula.v1.NodeProblemR\bproblems\x12.\n" +
 	"\x13lineage_over_budget\x18\r \x01(\x04R\x11lineageOverBudget\x12.\n" +
-	"\x13records_over_budget\x18\x0e \x01(\x04R\x11recordsOverBudgetB\a\n" +
+	"\x13records_over_budget\x18\x0e \x01(\x04R\x11recordsOverBudget\x128\n" +
+	"\x18checkpoint_table_percent\x18\x14 \x01(\rR\x16checkpointTablePercentB\a\n" +
 	"\x05_busy\"\x8e\x01\n" +
 	"\vNodeProblem\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.EventKindR\x04kind\x12\x18\n" +

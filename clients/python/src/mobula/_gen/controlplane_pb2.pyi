@@ -447,14 +447,16 @@ class CheckpointState(_message.Message):
     def __init__(self, version: _Optional[_Union[_task_pb2.CheckpointVersion, _Mapping]] = ..., value: _Optional[bytes] = ..., size: _Optional[int] = ..., digest: _Optional[bytes] = ..., places: _Optional[_Iterable[bytes]] = ..., owners: _Optional[_Iterable[_Union[_session_pb2.ObjectsAt, _Mapping]]] = ..., aliases: _Optional[bytes] = ...) -> None: ...
 
 class CallerRecord(_message.Message):
-    __slots__ = ("caller", "forgotten_before_unix_ns", "calls")
+    __slots__ = ("caller", "forgotten_before_unix_ns", "calls", "place")
     CALLER_FIELD_NUMBER: _ClassVar[int]
     FORGOTTEN_BEFORE_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     CALLS_FIELD_NUMBER: _ClassVar[int]
+    PLACE_FIELD_NUMBER: _ClassVar[int]
     caller: int
     forgotten_before_unix_ns: int
     calls: _containers.RepeatedCompositeFieldContainer[AnsweredCall]
-    def __init__(self, caller: _Optional[int] = ..., forgotten_before_unix_ns: _Optional[int] = ..., calls: _Optional[_Iterable[_Union[AnsweredCall, _Mapping]]] = ...) -> None: ...
+    place: _session_pb2.CallerPlace
+    def __init__(self, caller: _Optional[int] = ..., forgotten_before_unix_ns: _Optional[int] = ..., calls: _Optional[_Iterable[_Union[AnsweredCall, _Mapping]]] = ..., place: _Optional[_Union[_session_pb2.CallerPlace, _Mapping]] = ...) -> None: ...
 
 class AnsweredCall(_message.Message):
     __slots__ = ("task_id", "submitted_unix_ns", "results", "failed")
@@ -1065,7 +1067,7 @@ class Mirror(_message.Message):
     def __init__(self, revision: _Optional[int] = ..., records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., partial: bool = ..., limits: _Optional[_Union[StateLimits, _Mapping]] = ...) -> None: ...
 
 class CommandResult(_message.Message):
-    __slots__ = ("code", "message", "revision", "epoch", "actor_id", "existed", "version", "incarnation", "spared", "has_checkpoint")
+    __slots__ = ("code", "message", "revision", "epoch", "actor_id", "existed", "version", "incarnation", "spared", "has_checkpoint", "checkpoint_table_percent")
     CODE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
@@ -1076,6 +1078,7 @@ class CommandResult(_message.Message):
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     SPARED_FIELD_NUMBER: _ClassVar[int]
     HAS_CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
+    CHECKPOINT_TABLE_PERCENT_FIELD_NUMBER: _ClassVar[int]
     code: ResultCode
     message: str
     revision: int
@@ -1086,7 +1089,8 @@ class CommandResult(_message.Message):
     incarnation: int
     spared: int
     has_checkpoint: bool
-    def __init__(self, code: _Optional[_Union[ResultCode, str]] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., epoch: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., existed: bool = ..., version: _Optional[int] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., has_checkpoint: bool = ...) -> None: ...
+    checkpoint_table_percent: int
+    def __init__(self, code: _Optional[_Union[ResultCode, str]] = ..., message: _Optional[str] = ..., revision: _Optional[int] = ..., epoch: _Optional[int] = ..., actor_id: _Optional[bytes] = ..., existed: bool = ..., version: _Optional[int] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., has_checkpoint: bool = ..., checkpoint_table_percent: _Optional[int] = ...) -> None: ...
 
 class Batch(_message.Message):
     __slots__ = ("client_id", "acked", "commands", "sender")

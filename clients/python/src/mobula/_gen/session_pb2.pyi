@@ -703,7 +703,7 @@ class Query(_message.Message):
     def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., renew_holds: _Optional[_Union[RenewHolds, _Mapping]] = ..., link_closed: _Optional[bytes] = ..., reattach_actor: _Optional[bytes] = ..., locate_actor: _Optional[bytes] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., peer: _Optional[_Union[PeerRequest, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
 
 class PeerRequest(_message.Message):
-    __slots__ = ("announce_retry", "keep_actor_spec", "release_actor_spec", "actor_for_reconstruction", "take_over", "mark_orphan", "group_in_use", "replace_orphan", "summarize_holds", "copy_checkpoint", "copy_program")
+    __slots__ = ("announce_retry", "keep_actor_spec", "release_actor_spec", "actor_for_reconstruction", "take_over", "mark_orphan", "group_in_use", "replace_orphan", "summarize_holds", "copy_checkpoint", "copy_program", "check_callers")
     ANNOUNCE_RETRY_FIELD_NUMBER: _ClassVar[int]
     KEEP_ACTOR_SPEC_FIELD_NUMBER: _ClassVar[int]
     RELEASE_ACTOR_SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -715,6 +715,7 @@ class PeerRequest(_message.Message):
     SUMMARIZE_HOLDS_FIELD_NUMBER: _ClassVar[int]
     COPY_CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     COPY_PROGRAM_FIELD_NUMBER: _ClassVar[int]
+    CHECK_CALLERS_FIELD_NUMBER: _ClassVar[int]
     announce_retry: TaskAttempts
     keep_actor_spec: bytes
     release_actor_spec: bytes
@@ -726,7 +727,8 @@ class PeerRequest(_message.Message):
     summarize_holds: SummarizeHolds
     copy_checkpoint: CopyCheckpoint
     copy_program: CopyProgram
-    def __init__(self, announce_retry: _Optional[_Union[TaskAttempts, _Mapping]] = ..., keep_actor_spec: _Optional[bytes] = ..., release_actor_spec: _Optional[bytes] = ..., actor_for_reconstruction: _Optional[bytes] = ..., take_over: _Optional[_Union[TakeOver, _Mapping]] = ..., mark_orphan: _Optional[bytes] = ..., group_in_use: _Optional[bytes] = ..., replace_orphan: _Optional[_Union[ReplaceOrphan, _Mapping]] = ..., summarize_holds: _Optional[_Union[SummarizeHolds, _Mapping]] = ..., copy_checkpoint: _Optional[_Union[CopyCheckpoint, _Mapping]] = ..., copy_program: _Optional[_Union[CopyProgram, _Mapping]] = ...) -> None: ...
+    check_callers: CheckCallers
+    def __init__(self, announce_retry: _Optional[_Union[TaskAttempts, _Mapping]] = ..., keep_actor_spec: _Optional[bytes] = ..., release_actor_spec: _Optional[bytes] = ..., actor_for_reconstruction: _Optional[bytes] = ..., take_over: _Optional[_Union[TakeOver, _Mapping]] = ..., mark_orphan: _Optional[bytes] = ..., group_in_use: _Optional[bytes] = ..., replace_orphan: _Optional[_Union[ReplaceOrphan, _Mapping]] = ..., summarize_holds: _Optional[_Union[SummarizeHolds, _Mapping]] = ..., copy_checkpoint: _Optional[_Union[CopyCheckpoint, _Mapping]] = ..., copy_program: _Optional[_Union[CopyProgram, _Mapping]] = ..., check_callers: _Optional[_Union[CheckCallers, _Mapping]] = ...) -> None: ...
 
 class CopyCheckpoint(_message.Message):
     __slots__ = ("actor_id", "version", "size", "digest", "address")
@@ -751,16 +753,18 @@ class CopyProgram(_message.Message):
     def __init__(self, digest: _Optional[bytes] = ..., address: _Optional[str] = ...) -> None: ...
 
 class PeerAnswer(_message.Message):
-    __slots__ = ("actor_id", "group_unused", "name_outcome", "summary")
+    __slots__ = ("actor_id", "group_unused", "name_outcome", "summary", "callers")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     GROUP_UNUSED_FIELD_NUMBER: _ClassVar[int]
     NAME_OUTCOME_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
+    CALLERS_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     group_unused: bool
     name_outcome: NameOutcome
     summary: bytes
-    def __init__(self, actor_id: _Optional[bytes] = ..., group_unused: bool = ..., name_outcome: _Optional[_Union[NameOutcome, str]] = ..., summary: _Optional[bytes] = ...) -> None: ...
+    callers: _containers.RepeatedCompositeFieldContainer[CallerStatus]
+    def __init__(self, actor_id: _Optional[bytes] = ..., group_unused: bool = ..., name_outcome: _Optional[_Union[NameOutcome, str]] = ..., summary: _Optional[bytes] = ..., callers: _Optional[_Iterable[_Union[CallerStatus, _Mapping]]] = ...) -> None: ...
 
 class TakeOver(_message.Message):
     __slots__ = ("job_id", "lost", "object_ids")
@@ -1292,14 +1296,42 @@ class Execute(_message.Message):
     def __init__(self, handle: _Optional[int] = ..., lane: _Optional[int] = ..., template: _Optional[int] = ..., task_id: _Optional[bytes] = ..., attempt: _Optional[int] = ..., args: _Optional[bytes] = ..., resolved: _Optional[_Iterable[_Union[_task_pb2.ResolvedArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., resources: _Optional[_Mapping[str, int]] = ..., gpus: _Optional[_Iterable[int]] = ..., keywords: _Optional[_Iterable[str]] = ..., may_run_again: bool = ..., queued_ns: _Optional[int] = ..., checkpoint: _Optional[_Union[_task_pb2.ResolvedArg, _Mapping]] = ..., needs_permit: bool = ..., report_start: bool = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ..., sent_unix_ns: _Optional[int] = ...) -> None: ...
 
 class CallOrigin(_message.Message):
-    __slots__ = ("caller", "submitted_unix_ns", "answered_before_unix_ns")
+    __slots__ = ("caller", "submitted_unix_ns", "answered_before_unix_ns", "place")
     CALLER_FIELD_NUMBER: _ClassVar[int]
     SUBMITTED_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
     ANSWERED_BEFORE_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    PLACE_FIELD_NUMBER: _ClassVar[int]
     caller: int
     submitted_unix_ns: int
     answered_before_unix_ns: int
-    def __init__(self, caller: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., answered_before_unix_ns: _Optional[int] = ...) -> None: ...
+    place: CallerPlace
+    def __init__(self, caller: _Optional[int] = ..., submitted_unix_ns: _Optional[int] = ..., answered_before_unix_ns: _Optional[int] = ..., place: _Optional[_Union[CallerPlace, _Mapping]] = ...) -> None: ...
+
+class CallerPlace(_message.Message):
+    __slots__ = ("node_id", "epoch", "job_id")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
+    JOB_ID_FIELD_NUMBER: _ClassVar[int]
+    node_id: bytes
+    epoch: int
+    job_id: bytes
+    def __init__(self, node_id: _Optional[bytes] = ..., epoch: _Optional[int] = ..., job_id: _Optional[bytes] = ...) -> None: ...
+
+class CheckCallers(_message.Message):
+    __slots__ = ("callers",)
+    CALLERS_FIELD_NUMBER: _ClassVar[int]
+    callers: _containers.RepeatedCompositeFieldContainer[CallOrigin]
+    def __init__(self, callers: _Optional[_Iterable[_Union[CallOrigin, _Mapping]]] = ...) -> None: ...
+
+class CallerStatus(_message.Message):
+    __slots__ = ("caller", "answered_before_unix_ns", "gone")
+    CALLER_FIELD_NUMBER: _ClassVar[int]
+    ANSWERED_BEFORE_UNIX_NS_FIELD_NUMBER: _ClassVar[int]
+    GONE_FIELD_NUMBER: _ClassVar[int]
+    caller: int
+    answered_before_unix_ns: int
+    gone: bool
+    def __init__(self, caller: _Optional[int] = ..., answered_before_unix_ns: _Optional[int] = ..., gone: bool = ...) -> None: ...
 
 class Checkpoint(_message.Message):
     __slots__ = ("actor_id", "object_id", "value", "version", "ready", "error", "ends_process")

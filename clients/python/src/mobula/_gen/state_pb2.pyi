@@ -229,7 +229,7 @@ class StoreUse(_message.Message):
     def __init__(self, capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., pinned_bytes: _Optional[int] = ..., segments: _Optional[int] = ..., objects: _Optional[int] = ..., waiting: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., spilled_bytes: _Optional[int] = ..., spill_dir: _Optional[str] = ..., sent_bytes: _Optional[int] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class NodeInfo(_message.Message):
-    __slots__ = ("record", "resources", "store", "queued", "heard_ns", "clock_ahead_ns", "busy", "drivers", "attempts", "metrics_port", "listing_limit", "problems", "lineage_over_budget", "records_over_budget")
+    __slots__ = ("record", "resources", "store", "queued", "heard_ns", "clock_ahead_ns", "busy", "drivers", "attempts", "metrics_port", "listing_limit", "problems", "lineage_over_budget", "records_over_budget", "checkpoint_table_percent")
     RECORD_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
     STORE_FIELD_NUMBER: _ClassVar[int]
@@ -244,6 +244,7 @@ class NodeInfo(_message.Message):
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     LINEAGE_OVER_BUDGET_FIELD_NUMBER: _ClassVar[int]
     RECORDS_OVER_BUDGET_FIELD_NUMBER: _ClassVar[int]
+    CHECKPOINT_TABLE_PERCENT_FIELD_NUMBER: _ClassVar[int]
     record: _controlplane_pb2.NodeRecord
     resources: _containers.RepeatedCompositeFieldContainer[ResourceUse]
     store: StoreUse
@@ -258,7 +259,8 @@ class NodeInfo(_message.Message):
     problems: _containers.RepeatedCompositeFieldContainer[NodeProblem]
     lineage_over_budget: int
     records_over_budget: int
-    def __init__(self, record: _Optional[_Union[_controlplane_pb2.NodeRecord, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[ResourceUse, _Mapping]]] = ..., store: _Optional[_Union[StoreUse, _Mapping]] = ..., queued: _Optional[int] = ..., heard_ns: _Optional[int] = ..., clock_ahead_ns: _Optional[int] = ..., busy: bool = ..., drivers: _Optional[int] = ..., attempts: _Optional[int] = ..., metrics_port: _Optional[int] = ..., listing_limit: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[NodeProblem, _Mapping]]] = ..., lineage_over_budget: _Optional[int] = ..., records_over_budget: _Optional[int] = ...) -> None: ...
+    checkpoint_table_percent: int
+    def __init__(self, record: _Optional[_Union[_controlplane_pb2.NodeRecord, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[ResourceUse, _Mapping]]] = ..., store: _Optional[_Union[StoreUse, _Mapping]] = ..., queued: _Optional[int] = ..., heard_ns: _Optional[int] = ..., clock_ahead_ns: _Optional[int] = ..., busy: bool = ..., drivers: _Optional[int] = ..., attempts: _Optional[int] = ..., metrics_port: _Optional[int] = ..., listing_limit: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[NodeProblem, _Mapping]]] = ..., lineage_over_budget: _Optional[int] = ..., records_over_budget: _Optional[int] = ..., checkpoint_table_percent: _Optional[int] = ...) -> None: ...
 
 class NodeProblem(_message.Message):
     __slots__ = ("kind", "message", "since_unix_ns", "peer_id")

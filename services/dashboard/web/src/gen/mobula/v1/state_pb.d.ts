@@ -468,6 +468,13 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
    * @generated from field: uint64 records_over_budget = 14;
    */
   recordsOverBudget: bigint;
+
+  /**
+   * The highest CommandResult.checkpoint_table_percent that its commits have got lately, or 0. It is set whenever store is.
+   *
+   * @generated from field: uint32 checkpoint_table_percent = 20;
+   */
+  checkpointTablePercent: number;
 };
 
 /**
@@ -576,6 +583,13 @@ export declare type NodeInfoJson = {
    * @generated from field: uint64 records_over_budget = 14;
    */
   recordsOverBudget?: string;
+
+  /**
+   * The highest CommandResult.checkpoint_table_percent that its commits have got lately, or 0. It is set whenever store is.
+   *
+   * @generated from field: uint32 checkpoint_table_percent = 20;
+   */
+  checkpointTablePercent?: number;
 };
 
 /**
@@ -2212,14 +2226,14 @@ export declare type ActorInfo = Message<"mobula.v1.ActorInfo"> & {
   durable: boolean;
 
   /**
-   * The size of the state in its committed checkpoint; 0 if it has none.
+   * The size of the state in its committed checkpoint; 0 if it has none. It is set only if the request has `actor_id`.
    *
    * @generated from field: uint64 checkpoint_bytes = 19;
    */
   checkpointBytes: bigint;
 
   /**
-   * When that state was committed, Unix time in nanoseconds; 0 if that is not known.
+   * When that state was committed, Unix time in nanoseconds; 0 if that is not known. It is set only with `actor_id` too.
    *
    * @generated from field: int64 checkpoint_unix_ns = 20;
    */
@@ -2324,14 +2338,14 @@ export declare type ActorInfoJson = {
   durable?: boolean;
 
   /**
-   * The size of the state in its committed checkpoint; 0 if it has none.
+   * The size of the state in its committed checkpoint; 0 if it has none. It is set only if the request has `actor_id`.
    *
    * @generated from field: uint64 checkpoint_bytes = 19;
    */
   checkpointBytes?: string;
 
   /**
-   * When that state was committed, Unix time in nanoseconds; 0 if that is not known.
+   * When that state was committed, Unix time in nanoseconds; 0 if that is not known. It is set only with `actor_id` too.
    *
    * @generated from field: int64 checkpoint_unix_ns = 20;
    */
