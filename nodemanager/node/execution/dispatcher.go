@@ -62,7 +62,8 @@ func (dp *Dispatcher) Execute(t *kernel.Task, w *kernel.Worker, lane uint32, gpu
 		return
 	}
 	if a := t.Target(); a != nil && t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD &&
-		!a.Template.Options.GetAllowOutOfOrderExecution() {
+		(!a.Template.Options.GetAllowOutOfOrderExecution() || a.HasDurableCalls()) {
+		// A durable call must not reach the worker behind a later call whose attempt may be undone.
 		if len(a.AwaitingPull) > 0 || t.Args > 0 && dp.Cluster.Objects.AnyRemote() {
 			dp.queueBehindPulls(a, t)
 			return

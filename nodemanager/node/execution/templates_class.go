@@ -141,6 +141,7 @@ func lifecycleSpec(t *kernel.Template, l *kernel.Limits) lifecycle.Spec {
 	switch t.Kind { //nolint:exhaustive // what is not known is refused
 	case mobulav1.TemplateKind_TEMPLATE_KIND_METHOD:
 		s.Kind, s.InheritRetries = lifecycle.Call, o.MaxTaskRetries == nil
+		s.RetriesErrors = o.GetRetryExceptions() || len(o.GetRetryExceptionNames()) > 0
 		s.CooperativeCancel = python // A running method is cancelled only if it is async.
 	case mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
 		s.Kind = lifecycle.Creation
@@ -148,6 +149,7 @@ func lifecycleSpec(t *kernel.Template, l *kernel.Limits) lifecycle.Spec {
 			Restarts:    o.GetMaxRestarts(),
 			CallRetries: o.GetMaxTaskRetries(),
 			OutOfOrder:  o.GetAllowOutOfOrderExecution(),
+			Durable:     o.GetDurable(),
 			Detached:    o.GetLifetime() == mobulav1.Lifetime_LIFETIME_DETACHED,
 			Limited:     o.MaxPendingCalls != nil && o.GetMaxPendingCalls() >= 0,
 			PendingMax:  o.GetMaxPendingCalls(),

@@ -1,9 +1,6 @@
 package kernel
 
 import (
-	"encoding/binary"
-	"hash/fnv"
-
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
@@ -57,30 +54,4 @@ func (c *ActorCheckpoint) LearnDurable(durable bool) { c.remoteDurable = durable
 // HasDurableCalls reports whether the actor has the option durable.
 func (a *Actor) HasDurableCalls() bool {
 	return a.Template.Options.GetDurable() || a.Checkpoint.remoteDurable
-}
-
-// OriginOf returns the origin of a call that a process of this node has made, and that is in flight. It returns nil
-// unless the actor has durable calls and the call may be retried.
-func OriginOf(sh *Shared, t *Task) *mobulav1.CallOrigin {
-	a, first := t.Target(), t.Original()
-	if !a.HasDurableCalls() || !t.MayRunAgain() {
-		return nil
-	}
-	var numbers [16]byte
-	binary.LittleEndian.PutUint64(numbers[:], sh.Config.Epoch)
-	binary.LittleEndian.PutUint64(numbers[8:], uint64(first.From.ID))
-	h := fnv.New64a()
-	_, _ = h.Write(sh.ID[:]) // A hash never fails.
-	_, _ = h.Write(numbers[:])
-	origin := &mobulav1.CallOrigin{Caller: h.Sum64(), SubmittedUnixNs: sh.Wall(first.Submitted)}
-	if a.AwaitsRetries() {
-		return origin
-	}
-	for _, call := range a.InFlight() { // The calls of one process are sent in their order.
-		if oldest := TaskBehind(call).Original(); oldest.From == first.From {
-			origin.AnsweredBeforeUnixNs = sh.Wall(oldest.Submitted)
-			break
-		}
-	}
-	return origin
 }

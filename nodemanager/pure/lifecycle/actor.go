@@ -57,6 +57,8 @@ type Class struct {
 	remote bool
 	// OutOfOrder means that a call need not wait for earlier calls whose arguments are missing.
 	OutOfOrder bool
+	// Durable means that an attempt of a call is undone if its error is retried (undo.go).
+	Durable bool
 }
 
 // ActorRecord is the node manager's record of an actor.

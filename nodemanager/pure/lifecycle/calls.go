@@ -36,6 +36,7 @@ type calls struct {
 	returned int
 	outdated bool // the remote executor refuses the route, so no call is sent
 	pruneAt  int  // the number of queues at which the empty ones are deleted
+	undo
 }
 
 // allQueues returns the queues in the order of their priority.
@@ -67,11 +68,6 @@ func (c *calls) Calls() iter.Seq[*Task] {
 func (c *calls) HasQueued(caller Caller) bool {
 	q := c.byCaller[caller]
 	return q != nil && !q.empty() || !c.front.empty() || !c.reconstructions.empty()
-}
-
-// AwaitsRetries reports whether calls that have been sent before wait to be sent again.
-func (c *calls) AwaitsRetries() bool {
-	return len(c.paused) > 0 || !c.front.empty() || !c.reconstructions.empty()
 }
 
 // Capacity returns how many calls the actor may run at the same time.
@@ -331,13 +327,13 @@ func (l *Machine) sendCalls(a *Actor) {
 	if a.class.Grouped {
 		window = max(window, GroupedWindow)
 	}
-	for progress := true; progress && a.waiting > 0 && len(a.inFlight) < window; {
+	for progress := true; progress && a.waiting > 0 && !a.isFull(window); {
 		progress = l.sendFromQueue(a, &a.reconstructions, window) || l.sendFromQueue(a, &a.front, window)
 		if progress {
 			continue // These queues do not take turns with the callers, whose later calls would overtake them.
 		}
 		for range a.queues {
-			if len(a.inFlight) >= window {
+			if a.isFull(window) {
 				return
 			}
 			a.next = (a.next + 1) % len(a.queues)
@@ -357,7 +353,7 @@ func (l *Machine) sendFromQueue(a *Actor, q *queue, window int) bool {
 	progress := false
 	for range callsPerTurn {
 		at := q.ready(a.outOfOrder(q))
-		if at < 0 || len(a.inFlight) >= window {
+		if at < 0 || a.isFull(window) {
 			return progress
 		}
 		progress = true
@@ -371,6 +367,9 @@ func (l *Machine) sendFromQueue(a *Actor, q *queue, window int) bool {
 			a.inFlight = append(a.inFlight, t)
 			t.executor, t.phase = a.executor, sent
 			a.executor.tasks++
+			if a.class.Durable {
+				a.noteDurableCall(t)
+			}
 			l.emit(Effect{Kind: Send, Task: t, Actor: a, Executor: a.executor})
 		}
 	}

@@ -32,6 +32,8 @@ type Spec struct {
 	RetryDelay int64
 	// RetryDelayMax is the limit up to which that pause backs off; 0 means that the pause is constant.
 	RetryDelayMax int64
+	// RetriesErrors means that some errors of the user's code are retried.
+	RetriesErrors bool
 	// RetryOverrun means that a task that exceeds its time limit is retried.
 	RetryOverrun bool
 	// Grace is how long a task may take to return when it is interrupted, in nanoseconds.
@@ -114,6 +116,7 @@ type Extra struct {
 	interruption    *mobulav1.ErrorValue
 	returned        mobulav1.CallReturn // why a peer's call goes back to that peer
 	laterAttempts   []*Task             // the retries of a peer's call that wait until this attempt has ended
+	sentAt          int64               // see SentAt
 	suspected       int32               // see attempts
 	oomKills        int32
 	earlierAttempts uint32 // the attempts of a forwarded function task before it arrived
@@ -422,6 +425,7 @@ func (l *Machine) retry(t *Task, e *mobulav1.ErrorValue) {
 	if t.retries > 0 {
 		t.retries--
 	}
+	t.forgetSent()
 	delay := t.Spec.RetryDelay
 	if t.Spec.RetryDelayMax > 0 {
 		delay = backoff(delay, t.Spec.RetryDelayMax, t.attempt, l.cfg.Seed(t))
