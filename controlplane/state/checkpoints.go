@@ -1,7 +1,9 @@
 package state
 
 import (
+	"bytes"
 	"cmp"
+	"math"
 
 	"google.golang.org/protobuf/proto"
 
@@ -45,12 +47,46 @@ func (ct checkpointTable) commit(c *mobulav1.CommitCheckpoint) *mobulav1.Command
 	}
 	old, _ := s.checkpoints.get(string(c.GetActorId()))
 	next := afterCommit(old, c, actor.GetJobId())
+	if next.StateUnixNs = old.GetStateUnixNs(); s.since(10) && isNewState(old.GetState(), c.GetState()) {
+		next.StateUnixNs = s.now
+	}
 	if refused := ct.check(old, next, c); refused != nil {
-		return about(refused, actor)
+		return ct.withUse(about(refused, actor))
 	}
 	s.advance()
 	ct.set(next)
-	return about(ok(), ct.noteInActor(actor, true, c.GetDurable()))
+	return ct.withUse(about(ok(), ct.noteInActor(actor, true, c.GetDurable())))
+}
+
+// withUse adds to a result how full the table is.
+func (ct checkpointTable) withUse(r *mobulav1.CommandResult) *mobulav1.CommandResult {
+	if ct.state.since(10) {
+		r.CheckpointTablePercent = uint32(ct.state.checkpointBytes * 100 / MaxCheckpointBytes)
+	}
+	return r
+}
+
+// isNewState reports whether a commit's state has other content than the old one. Both may be nil. The same state is
+// committed again when it gets new copies.
+func isNewState(old, next *mobulav1.CheckpointState) bool {
+	return next != nil && (old == nil || !bytes.Equal(old.GetValue(), next.GetValue()) ||
+		next.GetSize() > 0 && (len(next.GetDigest()) == 0 || !bytes.Equal(old.GetDigest(), next.GetDigest())))
+}
+
+// room returns the size up to which a command may make the table grow. Reads must keep working in a full table. Most of
+// them commit only a version. But a checkpoint method may encode the same state in another order, and then the state
+// is committed together with an answer.
+func (ct checkpointTable) room(old *mobulav1.CheckpointRecord, c *mobulav1.CommitCheckpoint) uint64 {
+	switch next := c.GetState(); {
+	case !ct.state.since(10):
+		return MaxCheckpointBytes
+	case next == nil && len(c.GetCallers()) == 0:
+		return math.MaxUint64 // The limit on actors bounds these records.
+	case next == nil, old.GetState() != nil && len(next.GetValue()) <= len(old.GetState().GetValue()):
+		return MaxCheckpointBytes + CheckpointReserve
+	default:
+		return MaxCheckpointBytes
+	}
 }
 
 // check returns a refusal if a command must not replace the record old, which may be nil, with next.
@@ -70,7 +106,7 @@ func (ct checkpointTable) check(
 	case len(next.GetCallers()) > MaxCallers || size > MaxCheckpointState+MaxCallerBytes:
 		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
 			"a checkpoint would have %d callers and %d bytes", len(next.GetCallers()), size)
-	case total > MaxCheckpointBytes && total > ct.state.checkpointBytes:
+	case total > ct.room(old, c) && total > ct.state.checkpointBytes:
 		return refuse(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED,
 			"the checkpoints of all actors would take %d bytes in the control plane, the limit is %d",
 			total, MaxCheckpointBytes)

@@ -163,3 +163,49 @@ func TestCheckpointsMoveWithTheirActorsAndAreMerged(t *testing.T) {
 		merged.wantState(n, string(id16(n)))
 	}
 }
+
+func TestAFullTableTakesTheCommitsOfReads(t *testing.T) {
+	t.Parallel()
+	r := restorableRig(t)
+	r.ok(commit(claimed, version(1, 1), "ab"))
+	r.s.checkpointBytes += MaxCheckpointBytes // It stands for the checkpoints of other actors.
+	reordered := commitDurably(claimed, version(1, 1), version(1, 2), 7)
+	reordered.GetCommitCheckpoint().State = &mobulav1.CheckpointState{Version: version(1, 2), Value: []byte("ba")}
+	if got := r.ok(reordered).GetCheckpointTablePercent(); got != 100 {
+		t.Errorf("the table is %d per cent full", got)
+	}
+	r.s.checkpointBytes += CheckpointReserve
+	r.want(mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, commitDurably(claimed, version(1, 2), version(1, 3), 8))
+	r.ok(commitDurably(claimed, version(1, 2), version(1, 1000))) // This version takes one more byte.
+}
+
+func TestARecordSaysWhenItsStateWasNew(t *testing.T) {
+	t.Parallel()
+	r := restorableRig(t)
+	large := func(sequence uint64, digest string) *mobulav1.Command {
+		c := commit(claimed, version(1, sequence), "large")
+		state := c.GetCommitCheckpoint().GetState()
+		state.Size, state.Digest = 1<<20, []byte(digest)
+		return c
+	}
+	var want int64
+	for i, step := range []struct {
+		command *mobulav1.Command
+		isNew   bool
+	}{
+		{commit(claimed, version(1, 1), ""), false},
+		{commit(claimed, version(1, 2), "one"), true},
+		{commit(claimed, version(1, 3), ""), false},
+		{commit(claimed, version(1, 4), "one"), false},
+		{large(5, "first"), true},
+		{large(6, "first"), false},
+		{large(7, "second"), true},
+	} {
+		if r.ok(step.command); step.isNew {
+			want = r.now
+		}
+		if got := r.restore().get(checkpointKey(claimed)).GetCheckpoint().GetStateUnixNs(); got != want {
+			t.Errorf("after step %d, the time is %d, want %d", i, got, want)
+		}
+	}
+}

@@ -35,6 +35,8 @@ const (
 	MaxCallerBytes = 1 << 20
 	// MaxCheckpointBytes limits the records of all checkpoints in a shard.
 	MaxCheckpointBytes = 256 << 20 // limits.md: checkpointTable
+	// CheckpointReserve is by how many bytes the commits that make no state larger may exceed that limit.
+	CheckpointReserve = 32 << 20 // limits.md: checkpointReserve
 	// MaxMessage is the longest text for people in bytes.
 	MaxMessage = 4 << 10
 	// MaxBatchBytes is the largest batch: below the 4 MiB that a gRPC server takes by default, and room for the largest

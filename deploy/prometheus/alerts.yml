@@ -53,3 +53,11 @@ groups:
         annotations:
           summary: Tasks of {{ $labels.Name }} are queued, and none of them runs.
           description: Run "mobula summary --all" to see what they wait for. Add a node that has those resources, or stop the job.
+
+      - alert: MobulaCheckpointTableNearlyFull
+        expr: max(ray_checkpoint_table_utilization{job="mobula"}) >= 80
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The table of checkpoints is {{ $value }}% full. When it is full, durable calls cannot make a state larger.
+          description: Keep less in the checkpoints, or let the actors that are no longer needed exit.

@@ -90,6 +90,9 @@ func addStatus(page *exposition.Page, r *mobulav1.GetStatusResponse) {
 		label{Name: "Budget", Value: "LINEAGE"})
 	page.Counter("ray_recovery_over_budget_total", overBudget, float64(r.GetNode().GetRecordsOverBudget()),
 		label{Name: "Budget", Value: "RECORDS"})
+	page.Gauge("ray_checkpoint_table_utilization",
+		"Per cent of the control plane's table of checkpoints that were in use at the node's recent commits.",
+		float64(r.GetNode().GetCheckpointTablePercent()))
 	page.Gauge("ray_objects", "Objects that are still referenced, including small ones.", float64(r.GetObjects()))
 
 	const workers = "Worker processes, by state."

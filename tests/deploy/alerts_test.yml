@@ -88,3 +88,19 @@ tests:
             exp_annotations:
               summary: Tasks of train are queued, and none of them runs.
               description: Run "mobula summary --all" to see what they wait for. Add a node that has those resources, or stop the job.
+
+  - name: the table of checkpoints fills up
+    interval: 1m
+    input_series:
+      - { series: 'ray_checkpoint_table_utilization{job="mobula", instance="a"}', values: 70x9 85x10 }
+      - { series: 'ray_checkpoint_table_utilization{job="mobula", instance="b"}', values: 0x20 }
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: MobulaCheckpointTableNearlyFull
+      - eval_time: 20m
+        alertname: MobulaCheckpointTableNearlyFull
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: The table of checkpoints is 85% full. When it is full, durable calls cannot make a state larger.
+              description: Keep less in the checkpoints, or let the actors that are no longer needed exit.

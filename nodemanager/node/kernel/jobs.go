@@ -35,7 +35,8 @@ type JobTable struct {
 	// Why the node is draining; empty if it is not. A draining node accepts no new jobs.
 	draining string
 
-	overBudget OverBudget
+	overBudget      OverBudget
+	checkpointTable checkpointTableReport
 }
 
 // Add enters a new job into the table, the scheduler and the lifecycle machine.

@@ -186,6 +186,7 @@ func (ls *Lister) nodeRow() *mobulav1.NodeInfo {
 	info.Store.SentBytes, info.Store.ReceivedBytes = transfers.SentBytes, transfers.ReceivedBytes
 	over := ls.jobs.OverBudget()
 	info.LineageOverBudget, info.RecordsOverBudget = over.Lineage, over.Records
+	info.CheckpointTablePercent = ls.jobs.CheckpointTablePercent()
 	info.Problems = ls.problems.All()
 	for _, name := range slices.Sorted(maps.Keys(ls.Labels)) {
 		info.Record.Labels = append(info.Record.Labels, &mobulav1.NodeLabel{Name: name, Value: ls.Labels[name]})
