@@ -55,6 +55,9 @@ func (c eventPort) onRequest(s *kernel.Session, q *mobulav1.Query, r *mobulav1.R
 		return true
 	case *mobulav1.PeerRequest_TakeOver:
 		c.Recovery.TakeOverServer.OnRequest(s, q, r)
+	case *mobulav1.PeerRequest_CheckCallers:
+		r.Peer = &mobulav1.PeerAnswer{Callers: c.Checkpoints.Callers.Check(k.CheckCallers)}
+		return true
 	case *mobulav1.PeerRequest_MarkOrphan:
 		c.Execution.Orphans.OnMark(s, k.MarkOrphan)
 	case *mobulav1.PeerRequest_GroupInUse:

@@ -12,6 +12,21 @@ import (
 // checkpointPort implements kernel.CheckpointPort. It only passes each call to the component that it concerns.
 type checkpointPort struct{ *Components }
 
+func (c checkpointPort) CheckCallers(
+	ctx context.Context, node id.Node, m *mobulav1.CheckCallers,
+) []*mobulav1.CallerStatus {
+	l, err := c.Peers.Links.LinkForCalls(ctx, c.Peers.Links.NodeLinks(), node, nil)
+	if err != nil {
+		return nil
+	}
+	r, err := c.Peers.Links.Ask(ctx, l,
+		kernel.PeerQuery(&mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_CheckCallers{CheckCallers: m}}))
+	if err != nil {
+		return nil
+	}
+	return r.GetPeer().GetCallers()
+}
+
 func (c checkpointPort) DescribeRefs(state *mobulav1.CheckpointState, refs []*ownership.Object) {
 	c.Recovery.Checkpoints.DescribeRefs(state, refs)
 }

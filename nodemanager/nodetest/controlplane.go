@@ -38,7 +38,7 @@ type Control struct {
 	gate     chan struct{}   // calls are answered when it is closed; nil: at once
 
 	Checkpoints     map[string]*mobulav1.CheckpointRecord // by actor
-	CheckpointsFull bool                                  // no state has room
+	CheckpointsFull bool                                  // no state and no answer has room
 
 	LineageFull bool          // no lineage record has room
 	reserveFull bool          // with Full: the reserve has no room either
@@ -177,25 +177,27 @@ func (c *Control) apply(command *mobulav1.Command) *mobulav1.CommandResult {
 	return ok
 }
 
-// commitCheckpoint accepts every incarnation, and forgets no caller.
+// commitCheckpoint accepts every incarnation.
 func (c *Control) commitCheckpoint(m *mobulav1.CommitCheckpoint, ok *mobulav1.CommandResult) *mobulav1.CommandResult {
 	if m.GetVersion().GetSequence() == 0 {
 		return ok
 	}
-	if c.CheckpointsFull && m.GetState() != nil {
+	if c.CheckpointsFull && (m.GetState() != nil || len(m.GetCallers()) > 0) {
 		return &mobulav1.CommandResult{
 			Code: mobulav1.ResultCode_RESULT_CODE_LIMIT_EXCEEDED, Message: "there is no room",
 		}
 	}
 	old := c.Checkpoints[string(m.GetActorId())]
 	others := slices.DeleteFunc(slices.Clone(old.GetCallers()), func(r *mobulav1.CallerRecord) bool {
-		return slices.ContainsFunc(m.GetCallers(), func(n *mobulav1.CallerRecord) bool {
-			return n.GetCaller() == r.GetCaller()
-		})
+		isSame := func(n *mobulav1.CallerRecord) bool { return n.GetCaller() == r.GetCaller() }
+		return slices.ContainsFunc(m.GetCallers(), isSame) || slices.Contains(m.GetForgottenCallers(), r.GetCaller())
 	})
 	c.Checkpoints[string(m.GetActorId())] = &mobulav1.CheckpointRecord{
 		ActorId: m.GetActorId(), Version: m.GetVersion(), State: cmp.Or(m.GetState(), old.GetState()),
-		Callers: append(others, m.GetCallers()...),
+		Callers: append(others, m.GetCallers()...), ForgottenBeforeUnixNs: m.GetForgottenBeforeUnixNs(),
+	}
+	if c.CheckpointsFull {
+		ok.CheckpointTablePercent = 100
 	}
 	return ok
 }

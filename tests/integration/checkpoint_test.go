@@ -1,8 +1,12 @@
 package integration
 
 import (
+	"fmt"
+	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/mobula-dev/mobula/clients/go/mobula"
 	"github.com/mobula-dev/mobula/tests/framework/harness"
 	"github.com/mobula-dev/mobula/tests/integration/work"
 )
@@ -22,5 +26,23 @@ func TestActorGoesOnWhereItWas(t *testing.T) {
 		if _, err := ledger.DieRemote(ctx).Get(ctx); err == nil {
 			t.Fatal("a call that ends the process has succeeded")
 		}
+	}
+}
+
+func TestADurableCallThatIsRetriedAfterAnErrorOrAPanicTakesEffectOnce(t *testing.T) {
+	t.Parallel()
+	ctx, dir := harness.Open(t), t.TempDir()
+	ledger := work.NewLedgerRemote(ctx, mobula.Durable())
+	for i, panics := range []bool{false, true, false} {
+		retried := ledger.AddAndFailOnceRemote(ctx, 10, filepath.Join(dir, fmt.Sprint(i)), panics,
+			mobula.RetryErrors(), mobula.MaxTaskRetries(1), mobula.RetryDelay(time.Millisecond))
+		for _, ref := range []mobula.Ref[int]{retried, ledger.AddRemote(ctx, 1)} {
+			if _, err := ref.Get(ctx); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if got, err := ledger.AddRemote(ctx, 0).Get(ctx); err != nil || got != 33 {
+		t.Errorf("sum = %d, %v, want 33", got, err)
 	}
 }

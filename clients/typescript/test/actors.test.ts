@@ -68,6 +68,13 @@ test("each durable call takes effect once although the process dies", async () =
   assert.deepEqual(await get(added), entries);
 });
 
+test("a durable call that is retried after an error takes effect once", async () => {
+  const ledger = RemoteLedger.remote();
+  const retried = ledger.addAndFailOnce.options({ retryExceptions: true, retryDelayMs: 1 });
+  const added = [retried.remote(1, join(directory, "fail-once")), ledger.add.options({ maxTaskRetries: 0 }).remote(2)];
+  assert.deepEqual((await get(added)).sort(), [1, 2]);
+});
+
 test("a durable call whose checkpoint fails has no effect", async () => {
   const ledger = RemoteLedger.remote();
   const [before, failed, after] = [ledger.add.remote(1), ledger.add.remote(-1), ledger.add.remote(2)];

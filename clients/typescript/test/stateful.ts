@@ -106,6 +106,16 @@ export class Ledger implements mobula.Checkpointed<number[]> {
     return this.#entries.length;
   }
 
+  /** Adds an entry. If the file `failOnce` does not exist, it creates that file and throws. */
+  addAndFailOnce(entry: number, failOnce: string): number {
+    this.#entries.push(entry);
+    if (!existsSync(failOnce)) {
+      writeFileSync(failOnce, "");
+      throw new Error("the receipt could not be sent");
+    }
+    return this.#entries.length;
+  }
+
   [mobula.checkpoint](): number[] {
     if (this.#entries.some((entry) => entry < 0)) throw new Error("this state cannot be saved");
     return this.#entries;

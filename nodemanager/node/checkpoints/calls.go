@@ -1,11 +1,14 @@
 package checkpoints
 
 import (
+	"cmp"
 	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
@@ -32,6 +35,7 @@ type CallGate struct {
 type runningCall struct {
 	incarnation *incarnation
 	worker      *kernel.Session
+	call        *kernel.Task
 	task        id.Task
 	template    *kernel.Template
 	origin      *mobulav1.CallOrigin // nil if it is never retried
@@ -42,7 +46,9 @@ func (cg *CallGate) count() int { return len(cg.running) }
 // intercepts answers a task that must not run, and otherwise notes it.
 func (cg *CallGate) intercepts(t *kernel.Task, m *mobulav1.Submit) bool {
 	a := t.Target()
-	c := &runningCall{incarnation: cg.committer.of(a), worker: t.Worker().Session, task: t.ID(), template: t.Template}
+	c := &runningCall{
+		incarnation: cg.committer.of(a), worker: t.Worker().Session, call: t, task: t.ID(), template: t.Template,
+	}
 	if c.incarnation == nil {
 		return false // The new code of an actor without a checkpoint needs no checkpoint methods.
 	}
@@ -75,8 +81,11 @@ func (cg *CallGate) answerWithoutRun(t *kernel.Task, c *runningCall) *outcome {
 		return nil
 	case len(answer.GetResults()) == 0:
 		return fail(unkeptError(t.Target()))
+	case answer.GetFailed():
+		// The error was final when it was kept. Another retry would only get it again.
+		return fail(cmp.Or(errorvalue.Decode(answer.GetResults()[0]), unkeptError(t.Target())))
 	default:
-		return &outcome{done: &mobulav1.Done{Results: answer.GetResults(), Failed: answer.GetFailed()}}
+		return &outcome{done: &mobulav1.Done{Results: answer.GetResults()}}
 	}
 }
 
@@ -88,7 +97,9 @@ func (cg *CallGate) isRunning(c *runningCall) bool {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(c.incarnation.reports, func(r report) bool {
+		return r.call != nil && r.call.task == c.task
+	})
 }
 
 // Holds reports whether a frame is the outcome of a durable call. The Committer then passes it to the dispatcher later.
@@ -103,7 +114,8 @@ func (cg *CallGate) holds(s *kernel.Session, m *mobulav1.Done, results []kernel.
 	}
 	delete(cg.running, m.GetHandle())
 	if c.template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
-		cg.committer.returned(c.incarnation, cg.outcomes.keep(s, m, results), c.origin, c.answer(m, results))
+		cg.committer.receive(c.incarnation,
+			report{call: c, outcome: cg.outcomes.keep(s, m, results), answer: c.answer(m, results)})
 		return true
 	}
 	if a := c.incarnation.actor; !m.GetFailed() && !c.incarnation.ready {
@@ -112,10 +124,16 @@ func (cg *CallGate) holds(s *kernel.Session, m *mobulav1.Done, results []kernel.
 	return false
 }
 
+// isRetried reports whether the call's node answers an outcome with another attempt.
+func (c *runningCall) isRetried(m *mobulav1.Done, now int64) bool {
+	return m.GetFailed() && !m.GetExitActor() && c.template.Retriable(m.GetErrorNames()) &&
+		c.call.Run == m.GetHandle() && c.call.WouldRetry(now)
+}
+
 // answer returns what a retry of the call gets, or nil if a retry must run. The answer lacks results that cannot be
 // kept.
 func (c *runningCall) answer(m *mobulav1.Done, results []kernel.ParsedValue) *mobulav1.AnsweredCall {
-	if c.origin == nil || m.GetExitActor() || m.GetFailed() && c.template.Retriable(m.GetErrorNames()) {
+	if c.origin == nil || m.GetExitActor() {
 		return nil
 	}
 	answer := &mobulav1.AnsweredCall{TaskId: c.task[:], SubmittedUnixNs: c.origin.GetSubmittedUnixNs()}

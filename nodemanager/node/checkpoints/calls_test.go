@@ -24,15 +24,39 @@ type rig struct {
 func withRig(t *testing.T, test func(r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &rig{t: t, world: nodetest.Open(t)}
-		r.driver = r.world.Driver()
-		r.actor = r.driver.Submit(r.driver.Template(nodetest.AnActor, nodetest.Options(durable), isolated))
-		r.method = r.driver.Template(nodetest.AMethod, nodetest.CallRetries(-1))
-		r.start("")
-		r.driver.Result(r.actor, 0)
+		w := nodetest.Open(t)
+		r := newRig(t, w, w)
 		test(r)
 		r.driver.Goodbye()
 		r.world.Quiescent()
+	})
+}
+
+// newRig starts a driver on the node home, and an actor on the node host.
+func newRig(t *testing.T, home, host *nodetest.World, options ...func(*mobulav1.Template)) *rig {
+	t.Helper()
+	r := &rig{t: t, world: host, driver: home.Driver()}
+	options = append(options, nodetest.Options(durable), isolated)
+	r.actor = r.driver.Submit(r.driver.Template(nodetest.AnActor, options...))
+	r.method = r.driver.Template(nodetest.AMethod, nodetest.CallRetries(-1))
+	r.start("")
+	r.driver.Result(r.actor, 0)
+	return r
+}
+
+// withCallerOnEachNode runs a test with the driver on the actor's node, and on another one.
+func withCallerOnEachNode(t *testing.T, test func(r *rig)) {
+	t.Helper()
+	t.Run("one node", func(t *testing.T) {
+		t.Parallel()
+		withRig(t, test)
+	})
+	t.Run("two nodes", func(t *testing.T) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) {
+			here, there := nodetest.OpenBoth(t)
+			test(newRig(t, here, there, nodetest.Options(nodetest.FarActor)))
+		})
 	})
 }
 
@@ -62,6 +86,34 @@ func (r *rig) run(c nodetest.Call, state string) {
 	e := r.worker.Executes(c)
 	r.worker.Saves(r.actor, state)
 	r.worker.Done(e, state)
+}
+
+// complete submits a call, runs it, and reads its result.
+func (r *rig) complete(state string) {
+	r.t.Helper()
+	c := r.call()
+	r.run(c, state)
+	r.wantResult(c, state)
+}
+
+// rollsBack checks that the node kills the worker, and starts the next one.
+func (r *rig) rollsBack(to string) {
+	r.t.Helper()
+	r.worker.Order()
+	r.worker.Crash()
+	r.start(to)
+}
+
+// record returns the control plane's record of the actor's checkpoint.
+func (r *rig) record() (record *mobulav1.CheckpointRecord) {
+	r.world.Control.Locked(func() { record = r.world.Control.Checkpoints[string(r.actor.ID[:])] })
+	return record
+}
+
+// statesWritten counts the commits that have had a state.
+func (r *rig) statesWritten() int {
+	hasState := func(c *mobulav1.Command) bool { return c.GetCommitCheckpoint().GetState() != nil }
+	return len(r.world.Control.Sent(hasState))
 }
 
 func (r *rig) wantResult(c nodetest.Call, want string) {
@@ -214,5 +266,27 @@ func TestOptionsThatWouldBreakTheGuaranteeAreRefused(t *testing.T) {
 				t.Errorf("the refusal is %q, want %q", got, c.want)
 			}
 		}
+	})
+}
+
+func TestACallThatEndsItsProcessFailsAndTheActorKeepsItsState(t *testing.T) {
+	t.Parallel()
+	withCallerOnEachNode(t, func(r *rig) {
+		release := r.world.Control.HoldCommands()
+		earlier := r.call()
+		r.run(earlier, "one")
+		c := r.driver.Submit(r.retrying(-1), nodetest.On(r.actor))
+		e := r.worker.Executes(c)
+		r.worker.Send(&mobulav1.Checkpoint{ActorId: r.actor.ID[:], Error: "it has called sys.exit", EndsProcess: true})
+		r.worker.Failed(e)
+		got := r.driver.Failure(c, mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE)
+		if m := got.GetMessage(); !strings.Contains(m, "it has called sys.exit") ||
+			!strings.Contains(m, "keeps its state") || !strings.Contains(got.GetHint(), "only exit_actor") {
+			r.t.Errorf("the error is %v", got)
+		}
+		release()
+		r.wantResult(earlier, "one")
+		r.rollsBack("one")
+		r.complete("two")
 	})
 }

@@ -27,7 +27,8 @@ const (
 	flushTimeout = 5 * time.Second
 )
 
-// Committer receives the checkpoints of this node's workers, and commits them (committer_commit.go).
+// Committer receives the checkpoints of this node's workers, and commits them (committer_commit.go). It
+// leaves out those that change nothing (committer_changes.go).
 //
 // Invariants:
 //   - An actor has at most one incarnation here, which is its current one.
@@ -42,6 +43,7 @@ type Committer struct {
 	overflow *objects.Overflow
 	actors   *execution.ActorTable
 	outcomes *outcomeKeeper
+	sweeper  *answerSweeper
 
 	byActor map[*kernel.Actor]*incarnation
 	due     []*incarnation // those that may have something to do at the end of the event
@@ -69,6 +71,11 @@ func (cm *Committer) open(a *kernel.Actor, record *mobulav1.CheckpointRecord) *i
 		in.machine = durability.New[*state, *outcome](in.number)
 	}
 	cm.byActor[a] = in
+	if in.committed != nil && a.HasDurableCalls() && hasUsable(&a.Checkpoint) &&
+		durability.Compare(in.committed.GetVersion(), a.Checkpoint.Version) == 0 {
+		cm.noteLatest(in, a.Checkpoint.Saved)
+	}
+	cm.sweeper.watch(in)
 	return in
 }
 
@@ -92,46 +99,21 @@ func (cm *Committer) OnCheckpoint(s *kernel.Session, m *mobulav1.Checkpoint) err
 		}
 	case a.Executor() != &s.Worker.Executor: // The call has outlasted its incarnation.
 	case a.HasDurableCalls():
-		cm.stage(in, o, m.GetError())
+		cm.receive(in, cm.reportOf(o, m))
 	case o != nil && o.Value() != nil && !o.Value().Failed:
 		if in == nil {
 			in = cm.open(a, nil)
 		}
 		version := in.machine.NextVersion()
-		if cm.actors.SaveCheckpoint(s, aid, o, version); cm.commits(a) && cm.changes(in, o) {
-			cm.drop(in.machine.Saved(cm.newState(o, version)))
+		if cm.actors.SaveCheckpoint(s, aid, o, version); cm.commits(a) && (in.refused || !cm.isLatest(in, o)) {
+			cm.noteLatest(in, o)
+			s := cm.newState(o, version)
+			s.mayBeCommitted = true
+			cm.drop(in.machine.Saved(s))
 			cm.schedule(in)
 		}
 	}
 	return nil
-}
-
-// stage keeps the state that a durable call has saved until the call returns, or notes why there is none.
-func (cm *Committer) stage(in *incarnation, o *ownership.Object, failure string) {
-	switch {
-	case failure != "":
-		in.saveError = clip(failure)
-	case o == nil || o.Value() == nil || o.Value().Failed:
-		in.saveError = "the state has a ref that nobody holds, or too many refs"
-	case o.Value().Size > kernel.CheckpointBytesMax:
-		in.saveError = tooLarge(o.Value().Size)
-	case cm.changes(in, o):
-		cm.drop(in.machine.Saved(cm.newState(o, in.machine.NextVersion())))
-	}
-}
-
-// returned takes the outcome of a durable call that has run. answer is what a retry of the call gets, or nil.
-func (cm *Committer) returned(in *incarnation, o *outcome, origin *mobulav1.CallOrigin, answer *mobulav1.AnsweredCall) {
-	if len(answer.GetResults()) == 0 && !in.machine.HasStaged() {
-		answer = nil // The call has changed nothing, so a retry can run again to get its large result.
-	}
-	if in.saveError != "" {
-		in.commitError, in.saveError = cmp.Or(in.commitError, in.saveError), ""
-		in.machine.NotSaved(o)
-	} else {
-		cm.drop(in.machine.Returned(o, origin, answer))
-	}
-	cm.schedule(in)
 }
 
 // recognize says what must happen to an attempt of a durable call.
@@ -144,20 +126,12 @@ func (*Committer) recognize(
 // repeated takes the outcome of a durable call that has not run.
 func (cm *Committer) repeated(in *incarnation, o *outcome) {
 	in.machine.Repeated(o)
+	in.kept = append(in.kept, o.done.GetHandle())
 	cm.schedule(in)
 }
 
 func tooLarge(size uint64) string {
 	return fmt.Sprintf("the state has %d bytes, and the limit is %d MiB", size, kernel.CheckpointBytesMax>>20)
-}
-
-// changes reports whether a checkpoint may differ from the one before it.
-func (cm *Committer) changes(in *incarnation, o *ownership.Object) bool {
-	before := in.latest
-	if in.latest = nil; !o.Value().Stored {
-		in.latest = cm.overflow.Encoded(o)
-	}
-	return in.latest == nil || in.refused || !bytes.Equal(before, in.latest)
 }
 
 func (cm *Committer) newState(o *ownership.Object, version *mobulav1.CheckpointVersion) *state {
@@ -222,6 +196,9 @@ func (cm *Committer) saveAgain(in *incarnation) {
 
 // schedule has an incarnation looked at when the event ends, so that the calls of one event share a commit.
 func (cm *Committer) schedule(in *incarnation) {
+	if in.machine.Broken() && !in.ended {
+		in.actor.ExpectRollBack()
+	}
 	if in.noteSafety(); !in.due {
 		in.due, cm.due = true, append(cm.due, in)
 	}
@@ -236,7 +213,8 @@ func (cm *Committer) Advance() bool {
 	}
 	cm.due = nil
 	for _, in := range due {
-		switch in.due = false; {
+		in.due = false
+		switch cm.sendLaterCalls(in); {
 		case in.ended, in.silent:
 		case in.machine.MustRollBack():
 			cm.rollBack(in)
@@ -247,15 +225,31 @@ func (cm *Committer) Advance() bool {
 	return true
 }
 
-// rollBack fails the calls whose state is lost, and restarts their actor from its committed state.
+// sendLaterCalls lets the calls go on that have waited behind an attempt which is not undone.
+func (cm *Committer) sendLaterCalls(in *incarnation) {
+	kept := in.kept
+	in.kept = nil
+	for _, handle := range kept {
+		cm.Lifecycle.Routing().AttemptKept(&in.actor.Actor, handle, cm.Loop.Now())
+		cm.Loop.ApplyLifecycleEffects()
+	}
+}
+
+// rollBack ends the calls whose state is lost or undone, and restarts their actor from its committed state.
 func (cm *Committer) rollBack(in *incarnation) {
 	a := in.actor
 	why := cmp.Or(in.commitError, "its checkpoint is lost")
-	for _, o := range in.machine.TakeRejected() {
+	cause := rollBackCause(a, why)
+	rejected, undone := in.machine.RollBack()
+	for _, o := range rejected {
 		cm.outcomes.reject(o, notSavedError(a, why))
 	}
+	for _, o := range undone {
+		cause = undoCause(a, o.method)
+		cm.outcomes.release(o)
+	}
 	if !in.ended {
-		cm.Lifecycle.KillActor(&a.Actor, rollBackCause(a, why), true, cm.Loop.Now())
+		cm.Lifecycle.KillActor(&a.Actor, cause, true, cm.Loop.Now())
 		cm.Loop.ApplyLifecycleEffects()
 	}
 }
@@ -279,7 +273,7 @@ func (cm *Committer) end(a *kernel.Actor) {
 			&mobulav1.CommitCheckpoint{Version: in.machine.NextVersion(), State: waiting.message}), nil)
 	}
 	cm.drop(waiting, staged)
-	for _, o := range unanswered {
+	for _, o := range append(unanswered, cm.dropReports(in)...) {
 		cm.outcomes.release(o) // The call has been taken from its worker, so this only discards the outcome.
 	}
 }

@@ -42,6 +42,47 @@ func (cm *Committer) begin(in *incarnation) {
 			cm.onFailed(in, err.Error())
 			return
 		}
+		if in.resemblesCommitted(s) {
+			cm.leaveOutIfCommitted(in, m, s)
+			return
+		}
+	}
+	cm.store(in, m, s)
+}
+
+// leaveOutIfCommitted continues a commit without its state s, if the control plane already has the same bytes.
+func (cm *Committer) leaveOutIfCommitted(in *incarnation, m *mobulav1.CommitCheckpoint, s *state) {
+	proceed := func(same bool) {
+		if s.leftOut = same; in.ended && m.GetDurable() { // The next incarnation may have read the record.
+			cm.drop(in.machine.CommitFailed()...)
+		} else if same {
+			cm.store(in, m, nil)
+		} else {
+			cm.store(in, m, s)
+		}
+	}
+	if !s.isLarge() {
+		proceed(true)
+		return
+	}
+	stored, digest := pinStored(cm.Shared, in.actor.Job, s.object), in.committed.GetDigest()
+	if stored == nil {
+		proceed(false)
+	} else if !cm.Loop.GoBackground(func() {
+		same := stored.hasDigest(digest)
+		cm.Loop.Locked(func() {
+			stored.unpin()
+			proceed(same)
+		})
+	}) {
+		stored.unpin()
+		proceed(false)
+	}
+}
+
+// store adds a state, which may be nil, to a commit. It sends the commit when all that it refers to is stored.
+func (cm *Committer) store(in *incarnation, m *mobulav1.CommitCheckpoint, s *state) {
+	if s != nil {
 		m.State = s.message
 	}
 	copies := s.isLarge()
@@ -92,6 +133,9 @@ func (cm *Committer) prepare(a *kernel.Actor, s *state, needsSpec, copies bool) 
 // send sends a commit, and handles its result.
 func (cm *Committer) send(in *incarnation, m *mobulav1.CommitCheckpoint) {
 	cm.recorder.Record(commitCommand(in.actor, m), func(r *mobulav1.CommandResult, failed *mobulav1.ErrorValue) {
+		if r != nil {
+			cm.jobs.NoteCheckpointTable(in.actor.Job, r.GetCheckpointTablePercent())
+		}
 		switch code := r.GetCode(); {
 		case code == mobulav1.ResultCode_RESULT_CODE_OK:
 			cm.onCommitted(in)
@@ -125,7 +169,9 @@ func stopRefused(actors *execution.ActorTable, a *kernel.Actor, r *mobulav1.Comm
 func (cm *Committer) onCommitted(in *incarnation) {
 	a := in.actor
 	s, answers := in.machine.Committed()
-	if s != nil {
+	if s != nil && s.leftOut {
+		in.refused = false
+	} else if s != nil {
 		in.committed, in.refused = s.message, s.message.GetSize() > kernel.CheckpointBytesMax
 		if a.HasDurableCalls() && durability.Compare(s.message.GetVersion(), a.Checkpoint.Version) > 0 {
 			cm.actors.KeepCheckpoint(a, s.object, s.message.GetVersion())

@@ -1,5 +1,6 @@
 // Package checkpoints commits the checkpoints of the actors that run on this node, and restores actors from them. For
 // an actor with the option durable, it also holds the answers back until their commit, and answers retried calls again.
+// It undoes an attempt whose error is retried, and drops the answers that nobody can retry.
 // Package durability makes the decisions. ADR 67 has the design.
 //
 // An actor that saves no checkpoint has no state here, and none of its calls passes through this package.
@@ -16,6 +17,7 @@ import (
 type Components struct {
 	Committer *Committer
 	Calls     *CallGate
+	Callers   *CallerChecker
 	restorer  *restorer
 }
 
@@ -27,6 +29,8 @@ func New(k *kernel.Components, o *objects.Components, x *execution.Components) *
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, overflow: o.Overflow, actors: x.Actors,
 		outcomes: outcomes, byActor: make(map[*kernel.Actor]*incarnation),
 	}
+	c.Callers = &CallerChecker{Shared: k.Shared, jobs: k.Jobs, actors: x.Actors}
+	c.Committer.sweeper = &answerSweeper{Shared: k.Shared, committer: c.Committer, callers: c.Callers}
 	c.Calls = &CallGate{
 		Shared: k.Shared, actors: x.Actors, committer: c.Committer, outcomes: outcomes,
 		running: make(map[uint64]*runningCall),

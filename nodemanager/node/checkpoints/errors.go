@@ -26,6 +26,20 @@ func rollBackCause(a *kernel.Actor, why string) *mobulav1.ErrorValue {
 	return a.Identity().Stopped("its state was not saved after a call: " + why)
 }
 
+// undoCause is why an actor restarts after a call has failed with an error that is retried.
+func undoCause(a *kernel.Actor, method string) *mobulav1.ErrorValue {
+	return a.Identity().Stopped("a failed attempt of " + method + " is undone before its retry")
+}
+
+// endsProcessError is the error of a durable call that has tried to end its process. why is the worker's text.
+func endsProcessError(a *kernel.Actor, why string) *mobulav1.ErrorValue {
+	return a.Identity().Identify(&mobulav1.ErrorValue{
+		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE, Execution: mobulav1.Execution_EXECUTION_FAILED,
+		Message: fmt.Sprintf("actor %s keeps its state from before the call, and restarts: %s", a, why),
+		Hint:    "only exit_actor ends a durable actor from inside, and deletes its state",
+	})
+}
+
 // forgottenError is the error of a retry whose earlier attempt may have run.
 func forgottenError(a *kernel.Actor) *mobulav1.ErrorValue {
 	return a.Identity().Identify(&mobulav1.ErrorValue{

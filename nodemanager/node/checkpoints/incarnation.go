@@ -13,6 +13,9 @@ import (
 type state struct {
 	object  *ownership.Object
 	message *mobulav1.CheckpointState
+
+	mayBeCommitted bool // nothing has shown yet that it differs from the committed state
+	leftOut        bool // it does not differ, so its commit has no state
 }
 
 // isLarge reports whether the state's bytes must be copied outside the control plane.
@@ -25,21 +28,28 @@ type incarnation struct {
 	number  uint32
 	machine *durability.Machine[*state, *outcome]
 
-	committed *mobulav1.CheckpointState // the state that the control plane is known to have, or nil
-	latest    []byte                    // the latest state if it is small, to recognize a call that changes nothing
-	hasSpec   bool                      // another node could run the constructor, or no answer depends on that
-	refused   bool                      // the latest commit has failed
-	warned    bool                      // the driver has been told of such a failure
-	silent    bool                      // the node is about to stop, and answers no more calls
-	ended     bool
+	committed   *mobulav1.CheckpointState // the state that the control plane is known to have, or nil
+	latest      []byte                    // the latest state if it is small, to recognize a call that changes nothing
+	latestLarge *ownership.Object         // with durable calls: the latest state if it is large; retained
+	hasSpec     bool                      // another node could run the constructor, or no answer depends on that
+	refused     bool                      // the latest commit has failed
+	warned      bool                      // the driver has been told of such a failure
+	silent      bool                      // the node is about to stop, and answers no more calls
+	ended       bool
 
 	ready       bool   // the worker has said that it supports durable calls
 	saveError   string // why the running call has not saved its state
+	endsProcess bool   // that is because the call has tried to end its process
 	commitError string // why the calls that the machine rejects have no effect
 
-	due   bool        // it is in Committer.due
-	pause *time.Timer // set while the next commit of an actor without durable calls must wait
-	began int64       // when the latest commit began, on the node's clock
+	reports   []report // what the worker has sent and the machine has not got yet
+	comparing bool     // the state of the first report is being compared
+	kept      []uint64 // the handles of the attempts that have ended in this event, if later calls may wait for them
+
+	watched bool        // the answerSweeper has it
+	due     bool        // it is in Committer.due
+	pause   *time.Timer // set while the next commit of an actor without durable calls must wait
+	began   int64       // when the latest commit began, on the node's clock
 
 	flushed      chan struct{} // set while Flush waits, and closed when it may stop
 	commitsAhead int           // the commits for which Flush waits

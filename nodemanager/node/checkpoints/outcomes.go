@@ -11,10 +11,12 @@ import (
 // outcome is the Done of a durable call, which the dispatcher has not seen yet. Until then the call counts as running,
 // so a restart interrupts it like any other.
 type outcome struct {
-	worker *kernel.Session
-	done   *mobulav1.Done
-	refs   []*ownership.Object  // those in the results; retained, because the worker releases them after its Done
-	err    *mobulav1.ErrorValue // if it is set, the call fails with it
+	worker   *kernel.Session
+	done     *mobulav1.Done
+	refs     []*ownership.Object  // those in the results; retained, because the worker releases them after its Done
+	err      *mobulav1.ErrorValue // if it is set, the call fails with it
+	method   string               // the call's name, if its attempt may be undone
+	released bool
 }
 
 // outcomeKeeper keeps outcomes, and passes them to the dispatcher later. It has no state.
@@ -47,7 +49,12 @@ func (ok *outcomeKeeper) reject(o *outcome, e *mobulav1.ErrorValue) {
 }
 
 // release gives an outcome to the dispatcher. If its worker has disconnected, the worker's exit interrupts the call.
+// A second release does nothing.
 func (ok *outcomeKeeper) release(o *outcome) {
+	if o.released {
+		return
+	}
+	o.released = true
 	if s := o.worker; ok.Loop.Session(s.ID) == s {
 		if o.err != nil {
 			ok.dispatcher.Reject(o.done.GetHandle(), o.err)

@@ -104,6 +104,10 @@ func (noActors) ReplaceOrphan(*Job, id.Actor) bool                         { ret
 
 type noCheckpoints struct{}
 
+func (noCheckpoints) CheckCallers(context.Context, id.Node, *mobulav1.CheckCallers) []*mobulav1.CallerStatus {
+	return nil
+}
+
 func (noCheckpoints) DescribeRefs(*mobulav1.CheckpointState, []*ownership.Object) {}
 func (noCheckpoints) ProvideRefs(*Session, *mobulav1.CheckpointState)             {}
 func (noCheckpoints) AwaitSpec(context.Context, *Actor) error                     { return nil }

@@ -213,6 +213,9 @@ type ActorPort interface {
 
 // CheckpointPort is about what a committed checkpoint needs beyond its record.
 type CheckpointPort interface {
+	// CheckCallers asks another node which calls of its processes it may still retry. It returns nil if that node
+	// does not answer. It runs without the lock.
+	CheckCallers(ctx context.Context, node id.Node, m *mobulav1.CheckCallers) []*mobulav1.CallerStatus
 	// DescribeRefs adds to a state what another node needs to get the objects whose refs are in it.
 	DescribeRefs(state *mobulav1.CheckpointState, refs []*ownership.Object)
 	// ProvideRefs gives a session a hold on each of those objects.

@@ -7,6 +7,8 @@
 // state. For an actor with the option durable, a commit also has the answers of the calls that have led to its state,
 // and these calls are answered when the commit is confirmed. So the control plane always has a state together with
 // exactly the calls whose effects are in it.
+//
+// An attempt whose error is retried must have no effect. Its state is never committed, and the actor restarts.
 package durability
 
 import (
@@ -35,13 +37,15 @@ type Machine[S comparable, A any] struct {
 	recorded    *mobulav1.CheckpointVersion // the version of the control plane's record
 	answers     answerTable
 
-	staged     S // the state that the running call has saved
+	staged     S    // the state that the running call has saved
+	savedSame  bool // that call has saved a state that equals the one before it
 	waiting    batch[S, A]
 	inProgress batch[S, A]
 	committing *mobulav1.CheckpointVersion // the version of the commit in progress, or nil
 
 	broken   bool // the actor's memory has an effect that will never be committed
 	rejected []A  // the calls whose state was lost
+	undone   []A  // the call whose attempt is undone because it is retried
 	withheld []A  // the calls that have run on top of such a state
 }
 
@@ -49,7 +53,26 @@ type Machine[S comparable, A any] struct {
 type batch[S comparable, A any] struct {
 	state   S
 	ran     []A
-	repeats []A // the retries that have not run again
+	changed []bool // for each of those calls, whether it has saved a new state
+	repeats []A    // the retries that have not run again
+}
+
+func (b *batch[S, A]) add(outcome A, changed bool) {
+	b.ran, b.changed = append(b.ran, outcome), append(b.changed, changed)
+}
+
+// blame returns the calls that fail if the commit fails, and the others. A call that has changed nothing fails only if
+// no call has changed anything, because its retry would then fail in the same way.
+func (b *batch[S, A]) blame() (rejected, spared []A) {
+	anyChanged := slices.Contains(b.changed, true)
+	for i, outcome := range b.ran {
+		if b.changed[i] || !anyChanged {
+			rejected = append(rejected, outcome)
+		} else {
+			spared = append(spared, outcome)
+		}
+	}
+	return rejected, spared
 }
 
 func (b *batch[S, A]) isEmpty() bool {
@@ -87,6 +110,9 @@ func (m *Machine[S, A]) Saved(state S) (obsolete S) {
 	return obsolete
 }
 
+// SavedSame records that the running durable call has saved a state that equals the one before it.
+func (m *Machine[S, A]) SavedSame() { m.savedSame = true }
+
 // HasStaged reports whether the running call has saved a state.
 func (m *Machine[S, A]) HasStaged() bool {
 	var none S
@@ -103,22 +129,41 @@ func (m *Machine[S, A]) HasUncommitted() bool {
 func (m *Machine[S, A]) SavedAgain(state S) { m.waiting.state = state }
 
 // Returned records the outcome of a call that has run, and returns the state that it makes obsolete. answer is nil if
-// the call is never retried, or if a retry must run again.
+// the call is never retried. It lacks results that cannot be kept.
 func (m *Machine[S, A]) Returned(outcome A, origin *mobulav1.CallOrigin, answer *mobulav1.AnsweredCall) (obsolete S) {
 	var none S
 	state := m.staged
-	if m.staged = none; m.broken {
+	if m.staged, m.savedSame = none, false; m.broken {
 		m.withheld = append(m.withheld, outcome)
 		return state
 	}
-	if answer != nil {
+	// If the call has changed nothing, a retry can run again to get its large result.
+	if answer != nil && (state != none || len(answer.GetResults()) > 0) {
 		m.answers.add(origin, answer)
 	}
-	if m.waiting.ran = append(m.waiting.ran, outcome); state != none {
+	if m.waiting.add(outcome, state != none); state != none {
 		obsolete, m.waiting.state = m.waiting.state, state
 	}
 	return obsolete
 }
+
+// WillBeRetried records the outcome of a call that has failed with an error that is retried. The attempt is undone,
+// unless its state shows that it has changed nothing. It is not enough that the call has saved no state: the error may
+// have come before the actor's code has noted the change. The calls before it are still committed.
+func (m *Machine[S, A]) WillBeRetried(outcome A) {
+	switch {
+	case m.broken:
+		m.withheld = append(m.withheld, outcome)
+	case m.savedSame && !m.HasStaged():
+		m.savedSame = false
+		m.waiting.add(outcome, false)
+	default:
+		m.broken, m.undone = true, append(m.undone, outcome)
+	}
+}
+
+// Broken reports whether the actor will have to restart from its committed state, so that it must get no more calls.
+func (m *Machine[S, A]) Broken() bool { return m.broken }
 
 // NotSaved records the outcome of a call whose state could not be saved. The calls before it are still committed.
 func (m *Machine[S, A]) NotSaved(outcome A) {
@@ -147,7 +192,9 @@ func (m *Machine[S, A]) Repeated(outcome A) {
 }
 
 // Due reports whether Begin may be called.
-func (m *Machine[S, A]) Due() bool { return m.committing == nil && !m.waiting.isEmpty() }
+func (m *Machine[S, A]) Due() bool {
+	return m.committing == nil && (!m.waiting.isEmpty() || !m.broken && m.answers.wantsCommit())
+}
 
 // Idle reports whether nothing waits for a commit.
 func (m *Machine[S, A]) Idle() bool { return m.committing == nil && m.waiting.isEmpty() }
@@ -158,8 +205,9 @@ func (m *Machine[S, A]) Begin() (*mobulav1.CommitCheckpoint, S) {
 	m.inProgress, m.waiting, m.committing = m.waiting, batch[S, A]{}, m.NextVersion()
 	c := &mobulav1.CommitCheckpoint{Version: m.committing, Durable: m.durable}
 	if m.durable {
+		var none S
 		c.Previous = m.recorded
-		m.answers.takeChanges(c)
+		m.answers.takeChanges(c, m.inProgress.state != none)
 	}
 	return c, m.inProgress.state
 }
@@ -180,18 +228,20 @@ func (m *Machine[S, A]) CommitFailed() (lost []S) {
 		return present(b.state)
 	}
 	later := m.waiting
-	m.withheld = slices.Concat(m.withheld, m.rejected, b.repeats, later.repeats, later.ran)
-	m.broken, m.rejected, m.waiting = true, b.ran, batch[S, A]{}
+	rejected, spared := b.blame()
+	m.withheld = slices.Concat(m.withheld, m.rejected, m.undone, b.repeats, spared, later.repeats, later.ran)
+	m.broken, m.rejected, m.undone, m.waiting = true, rejected, nil, batch[S, A]{}
 	return present(b.state, later.state)
 }
 
 // MustRollBack reports whether the actor must restart from its committed state now.
 func (m *Machine[S, A]) MustRollBack() bool { return m.broken && m.Idle() }
 
-// TakeRejected returns the calls that must fail before that restart. They have no effect on the committed state.
-func (m *Machine[S, A]) TakeRejected() (rejected []A) {
-	rejected, m.rejected = m.rejected, nil
-	return rejected
+// RollBack returns the calls that must end before that restart. They have no effect on the committed state. The
+// rejected calls fail. The undone calls get their own errors, and are retried.
+func (m *Machine[S, A]) RollBack() (rejected, undone []A) {
+	rejected, undone, m.rejected, m.undone = m.rejected, m.undone, nil, nil
+	return rejected, undone
 }
 
 // End ends the incarnation. It returns the state that has waited for the next commit, a state without an outcome, and
@@ -200,9 +250,9 @@ func (m *Machine[S, A]) End() (waiting, staged S, unanswered []A) {
 	var none S
 	waiting, staged = m.waiting.state, m.staged
 	unanswered = slices.Concat(m.inProgress.repeats, m.inProgress.ran, m.waiting.repeats, m.waiting.ran, m.rejected,
-		m.withheld)
+		m.undone, m.withheld)
 	m.staged, m.waiting, m.inProgress = none, batch[S, A]{}, batch[S, A]{state: m.inProgress.state}
-	m.rejected, m.withheld = nil, nil
+	m.rejected, m.undone, m.withheld = nil, nil, nil
 	return waiting, staged, unanswered
 }
 

@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strconv"
 )
@@ -15,6 +16,19 @@ type Ledger struct{ sum int }
 func (l *Ledger) Add(n int) int {
 	l.sum += n
 	return l.sum
+}
+
+// AddAndFailOnce is Add, but creates the file marker and fails afterwards if that file does not exist.
+func (l *Ledger) AddAndFailOnce(n int, marker string, panics bool) (int, error) {
+	l.sum += n
+	if _, err := os.Stat(marker); err == nil {
+		return l.sum, nil
+	}
+	err := errors.Join(errors.New("the receipt could not be sent"), os.WriteFile(marker, nil, 0o600))
+	if panics {
+		panic(err)
+	}
+	return 0, err
 }
 
 // Die ends the process.

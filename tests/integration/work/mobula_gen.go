@@ -938,6 +938,27 @@ func (h LedgerHandle) AddRefs(ctx context.Context, n mobula.Ref[int], opts ...mo
 	return stub.Submit1[int](call)
 }
 
+// AddAndFailOnceRemote calls AddAndFailOnce on the actor and returns at once.
+//
+// AddAndFailOnce is Add, but creates the file marker and fails afterwards if that file does not exist.
+func (h LedgerHandle) AddAndFailOnceRemote(ctx context.Context, n int, marker string, panics bool, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Ledger_AddAndFailOnce, 3, opts)
+	stub.Arg(call, n)
+	stub.Arg(call, marker)
+	stub.Arg(call, panics)
+	return stub.Submit1[int](call)
+}
+
+// AddAndFailOnceRefs is AddAndFailOnceRemote with refs for arguments: the call runs when all of them are
+// ready. mobula.Val turns a plain value into a ref.
+func (h LedgerHandle) AddAndFailOnceRefs(ctx context.Context, n mobula.Ref[int], marker mobula.Ref[string], panics mobula.Ref[bool], opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Ledger_AddAndFailOnce, 3, opts)
+	stub.ArgRef(call, n)
+	stub.ArgRef(call, marker)
+	stub.ArgRef(call, panics)
+	return stub.Submit1[int](call)
+}
+
 // DieRemote calls Die on the actor and returns at once.
 //
 // Die ends the process.
@@ -1404,99 +1425,100 @@ func (h SoloHandle) PatternRefs(ctx context.Context, n mobula.Ref[int], seed mob
 
 // mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
-	Cellar          *stub.Class
-	Closer          *stub.Class
-	Ledger          *stub.Class
-	Log             *stub.Class
-	Reel            *stub.Class
-	Shelf           *stub.Class
-	Solo            *stub.Class
-	Add             *stub.Func
-	Blocks          *stub.Func
-	Collect         *stub.Func
-	Count           *stub.Func
-	CountTo         *stub.Func
-	Crash           *stub.Func
-	CrashOnce       *stub.Func
-	Deaf            *stub.Func
-	Depth           *stub.Func
-	Divide          *stub.Func
-	Dot             *stub.Func
-	Echo            *stub.Func
-	EchoText        *stub.Func
-	Effect          *stub.Func
-	Fail            *stub.Func
-	Fan             *stub.Func
-	Flaky           *stub.Func
-	Here            *stub.Func
-	Look            *stub.Func
-	Make            *stub.Func
-	MakeLog         *stub.Func
-	Measure         *stub.Func
-	Nest            *stub.Func
-	Note            *stub.Func
-	Paces           *stub.Func
-	Pack            *stub.Func
-	Panic           *stub.Func
-	Parent          *stub.Func
-	Pattern         *stub.Func
-	Print           *stub.Func
-	Relay           *stub.Func
-	Remaining       *stub.Func
-	Resources       *stub.Func
-	Scribble        *stub.Func
-	Shelve          *stub.Func
-	Sorted          *stub.Func
-	Spawn           *stub.Func
-	Stop            *stub.Func
-	Sum             *stub.Func
-	SumOf           *stub.Func
-	TellAll         *stub.Func
-	TextOf          *stub.Func
-	Unpack          *stub.Func
-	Whole           *stub.Func
-	NewCellar       *stub.Func
-	Cellar_Borrow   *stub.Func
-	Cellar_Change   *stub.Func
-	Cellar_Fetch    *stub.Func
-	Cellar_Numbers  *stub.Func
-	Cellar_Store    *stub.Func
-	NewCloser       *stub.Func
-	Closer_PID      *stub.Func
-	NewLedger       *stub.Func
-	Ledger_Add      *stub.Func
-	Ledger_Die      *stub.Func
-	NewLog          *stub.Func
-	NewLogFailing   *stub.Func
-	NewLogGated     *stub.Func
-	Log_Append      *stub.Func
-	Log_Crash       *stub.Func
-	Log_Fail        *stub.Func
-	Log_Forget      *stub.Func
-	Log_Hold        *stub.Func
-	Log_Incarnation *stub.Func
-	Log_Keep        *stub.Func
-	Log_Leave       *stub.Func
-	Log_Lines       *stub.Func
-	Log_Panic       *stub.Func
-	Log_Self        *stub.Func
-	Log_Stop        *stub.Func
-	Log_Tell        *stub.Func
-	Log_Where       *stub.Func
-	NewReel         *stub.Func
-	Reel_Turn       *stub.Func
-	Reel_Turns      *stub.Func
-	NewShelf        *stub.Func
-	Shelf_Clear     *stub.Func
-	Shelf_Keep      *stub.Func
-	Shelf_Kept      *stub.Func
-	Shelf_Make      *stub.Func
-	Shelf_Put       *stub.Func
-	Shelf_Size      *stub.Func
-	Shelf_Sizes     *stub.Func
-	NewSolo         *stub.Func
-	Solo_Next       *stub.Func
-	Solo_Pattern    *stub.Func
+	Cellar                *stub.Class
+	Closer                *stub.Class
+	Ledger                *stub.Class
+	Log                   *stub.Class
+	Reel                  *stub.Class
+	Shelf                 *stub.Class
+	Solo                  *stub.Class
+	Add                   *stub.Func
+	Blocks                *stub.Func
+	Collect               *stub.Func
+	Count                 *stub.Func
+	CountTo               *stub.Func
+	Crash                 *stub.Func
+	CrashOnce             *stub.Func
+	Deaf                  *stub.Func
+	Depth                 *stub.Func
+	Divide                *stub.Func
+	Dot                   *stub.Func
+	Echo                  *stub.Func
+	EchoText              *stub.Func
+	Effect                *stub.Func
+	Fail                  *stub.Func
+	Fan                   *stub.Func
+	Flaky                 *stub.Func
+	Here                  *stub.Func
+	Look                  *stub.Func
+	Make                  *stub.Func
+	MakeLog               *stub.Func
+	Measure               *stub.Func
+	Nest                  *stub.Func
+	Note                  *stub.Func
+	Paces                 *stub.Func
+	Pack                  *stub.Func
+	Panic                 *stub.Func
+	Parent                *stub.Func
+	Pattern               *stub.Func
+	Print                 *stub.Func
+	Relay                 *stub.Func
+	Remaining             *stub.Func
+	Resources             *stub.Func
+	Scribble              *stub.Func
+	Shelve                *stub.Func
+	Sorted                *stub.Func
+	Spawn                 *stub.Func
+	Stop                  *stub.Func
+	Sum                   *stub.Func
+	SumOf                 *stub.Func
+	TellAll               *stub.Func
+	TextOf                *stub.Func
+	Unpack                *stub.Func
+	Whole                 *stub.Func
+	NewCellar             *stub.Func
+	Cellar_Borrow         *stub.Func
+	Cellar_Change         *stub.Func
+	Cellar_Fetch          *stub.Func
+	Cellar_Numbers        *stub.Func
+	Cellar_Store          *stub.Func
+	NewCloser             *stub.Func
+	Closer_PID            *stub.Func
+	NewLedger             *stub.Func
+	Ledger_Add            *stub.Func
+	Ledger_AddAndFailOnce *stub.Func
+	Ledger_Die            *stub.Func
+	NewLog                *stub.Func
+	NewLogFailing         *stub.Func
+	NewLogGated           *stub.Func
+	Log_Append            *stub.Func
+	Log_Crash             *stub.Func
+	Log_Fail              *stub.Func
+	Log_Forget            *stub.Func
+	Log_Hold              *stub.Func
+	Log_Incarnation       *stub.Func
+	Log_Keep              *stub.Func
+	Log_Leave             *stub.Func
+	Log_Lines             *stub.Func
+	Log_Panic             *stub.Func
+	Log_Self              *stub.Func
+	Log_Stop              *stub.Func
+	Log_Tell              *stub.Func
+	Log_Where             *stub.Func
+	NewReel               *stub.Func
+	Reel_Turn             *stub.Func
+	Reel_Turns            *stub.Func
+	NewShelf              *stub.Func
+	Shelf_Clear           *stub.Func
+	Shelf_Keep            *stub.Func
+	Shelf_Kept            *stub.Func
+	Shelf_Make            *stub.Func
+	Shelf_Put             *stub.Func
+	Shelf_Size            *stub.Func
+	Shelf_Sizes           *stub.Func
+	NewSolo               *stub.Func
+	Solo_Next             *stub.Func
+	Solo_Pattern          *stub.Func
 }
 
 // init registers the package's functions. They are not registered where mobulaFuncs is declared, because a
@@ -2435,6 +2457,27 @@ func init() {
 			return out.Err()
 		},
 	})
+	mobulaFuncs.Ledger_AddAndFailOnce = stub.Method(mobulaFuncs.Ledger, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Ledger.AddAndFailOnce",
+		Fingerprint: 0x24646ef2db833bcc,
+		Params:      []string{"n", "marker", "panics"},
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func(int, string, bool) int]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			n := stub.Next[int](in)
+			marker := stub.Next[string](in)
+			panics := stub.Next[bool](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := actor.(*Ledger).AddAndFailOnce(n, marker, panics)
+			if err != nil {
+				return out.Fail(err)
+			}
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
 	mobulaFuncs.Ledger_Die = stub.Method(mobulaFuncs.Ledger, stub.MethodInfo{
 		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Ledger.Die",
 		Fingerprint: 0xe2acaf5f0fd3cd55,
@@ -3021,6 +3064,8 @@ func _() {
 	_ = new(Ledger)
 	type LedgerAddHasChanged_RunGoGenerate func(*Ledger, int) int
 	var _ LedgerAddHasChanged_RunGoGenerate = (*Ledger).Add
+	type LedgerAddAndFailOnceHasChanged_RunGoGenerate func(*Ledger, int, string, bool) (int, error)
+	var _ LedgerAddAndFailOnceHasChanged_RunGoGenerate = (*Ledger).AddAndFailOnce
 	type LedgerDieHasChanged_RunGoGenerate func(*Ledger)
 	var _ LedgerDieHasChanged_RunGoGenerate = (*Ledger).Die
 	type NewLogHasChanged_RunGoGenerate func(string) *Log
@@ -3197,6 +3242,7 @@ func init() {
 {"name":"Ledger","id":"github.com/mobula-dev/mobula/tests/integration/work.Ledger","doc":"Ledger is an actor that goes on where it was when its process has died.","constructors":[
 {"name":"NewLedger","id":"github.com/mobula-dev/mobula/tests/integration/work.NewLedger"}],"methods":[
 {"name":"Add","id":"github.com/mobula-dev/mobula/tests/integration/work.Ledger.Add","doc":"Add returns the new sum.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
+{"name":"AddAndFailOnce","id":"github.com/mobula-dev/mobula/tests/integration/work.Ledger.AddAndFailOnce","doc":"AddAndFailOnce is Add, but creates the file marker and fails afterwards if that file does not exist.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}},{"name":"marker","type":{"kind":"KIND_STRING"}},{"name":"panics","type":{"kind":"KIND_BOOL"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Die","id":"github.com/mobula-dev/mobula/tests/integration/work.Ledger.Die","doc":"Die ends the process."}],"options":{"max_restarts":"-1"}},
 {"name":"Log","id":"github.com/mobula-dev/mobula/tests/integration/work.Log","doc":"Log is an actor that remembers what it was told, in order.","constructors":[
 {"name":"NewLog","id":"github.com/mobula-dev/mobula/tests/integration/work.NewLog","doc":"NewLog makes a log with a first line.","parameters":[{"name":"first","type":{"kind":"KIND_STRING"}}]},

@@ -35,6 +35,14 @@ class Ledger:
             os.kill(os.getpid(), signal.SIGKILL)
         return len(self.entries)
 
+    def add_and_raise(self, entry: Any, attempts: Path, failures: int) -> int:
+        self.entries.append(entry)
+        with attempts.open("a") as file:
+            file.write("x")
+        if attempts.stat().st_size <= failures:
+            raise ConnectionError("the receipt could not be sent")
+        return len(self.entries)
+
     def add_and_leak(self, entry: Any) -> None:
         self.entries.append(entry)
         self.padding = b"x" * (400 << 20)
@@ -75,6 +83,27 @@ def test_each_call_takes_effect_once_although_the_process_dies(size: int, tmp_pa
     ]
     assert mobula.get(refs) == list(range(1, 201))
     assert mobula.get(ledger.read.remote()) == (list(range(200)), size)
+
+
+def check_retries_after_exceptions(ledger: Any, size: int, directory: Path) -> None:
+    ledger.resize.remote(size)
+    retried = ledger.add_and_raise.options(retry_exceptions=[ConnectionError], max_task_retries=2, retry_delay=0)
+    once = ledger.add_and_raise.options(max_task_retries=0)
+    refs = []
+    for n in range(12):
+        refs.append((once if n % 4 else retried).remote(n, directory / str(n), 0 if n % 4 else 2))
+    assert sorted(mobula.get(refs, timeout=120)) == list(range(1, 13))
+    assert [(directory / str(n)).read_text() for n in range(12)] == ["xxx", "x", "x", "x"] * 3
+    with pytest.raises(ConnectionError):  # The last attempt keeps its effect.
+        mobula.get(retried.remote(12, directory / "always", 100), timeout=120)
+    entries, padding = mobula.get(ledger.read.remote())
+    assert (sorted(entries), padding) == (list(range(13)), size)
+
+
+@pytest.mark.usefixtures("node")
+@pytest.mark.parametrize("size", [0, 200_000])
+def test_a_call_that_is_retried_after_an_exception_takes_effect_once(size: int, tmp_path: Path) -> None:
+    check_retries_after_exceptions(Ledger.remote(), size, tmp_path)
 
 
 @pytest.mark.usefixtures("node")
@@ -151,6 +180,37 @@ def test_no_answered_call_is_lost_with_the_node_that_has_created_and_run_the_act
     cluster.remove_node(lost, allow_graceful=False)
     (first, [kept]), padding = mobula.get(ledger.read.remote(), timeout=120)
     assert (first, mobula.get(kept), padding) == ("first", "kept", size)
+
+
+def test_a_call_from_another_node_that_is_retried_after_an_exception_takes_effect_once(
+    cluster: Any, tmp_path: Path
+) -> None:
+    mobula.shutdown()
+    cluster.add_node(num_cpus=1)
+    cluster.add_node(num_cpus=1, resources={"host": 1})
+    mobula.init(address=cluster.address)
+    check_retries_after_exceptions(Ledger.options(resources={"host": 1}).remote(), 200_000, tmp_path)
+
+
+def test_a_read_writes_no_large_state_also_after_a_restart(binary: str) -> None:
+    mobula.shutdown()
+    with nodes(binary) as group:
+        node = group.start("node", "up")
+
+        def files_after_reads() -> set[str]:
+            mobula.init(str(node.directory), namespace="shop")
+            try:
+                ledger = Ledger.options(name="ledger", lifetime="detached", get_if_exists=True).remote()
+                mobula.get([ledger.resize.remote(200_000)] + [ledger.read.remote() for _ in range(100)], timeout=120)
+            finally:
+                mobula.shutdown()
+            return {file.name for file in (node.directory / "checkpoints").iterdir()}
+
+        first = files_after_reads()
+        node.kill()
+        node.start()
+        assert len(first) == 1
+        assert files_after_reads() == first
 
 
 @pytest.mark.parametrize("size", [0, 200_000])
