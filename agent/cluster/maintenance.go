@@ -94,7 +94,7 @@ func Recover(dir string, dryRun bool) (report *replica.Recovery, err error) {
 	return report, err
 }
 
-// IncompleteSuffix is appended to the path of a backup that lacks a file of an actor, so that it never replaces a
+// IncompleteSuffix is appended to the path of a backup that lacks a file of a durable actor, so that it never replaces a
 // complete backup.
 const IncompleteSuffix = ".incomplete"
 

@@ -22,8 +22,8 @@ The backup contains the keys, the records of nodes, jobs and actors, and the sta
 of detached actors, with every change that was acknowledged before it started. It does not contain
 objects, or the cluster's private key or tokens.
 
-If no node can supply a state or a program, the command lists what is missing, writes the rest to
-FILE.incomplete, and fails. It does not replace FILE then.
+If no node can supply a state or a program, the command lists what is missing. If a durable actor
+needs it, the command writes the rest to FILE.incomplete, does not replace FILE, and fails.
 
   mobula backup monday.backup`
 
@@ -73,7 +73,7 @@ func reportBackup(w io.Writer, path string, info *cluster.BackupInfo) error {
 	if info.Included > 0 {
 		included = fmt.Sprintf("Programs and large states of actors in the backup: %d\n", info.Included)
 	}
-	_, err := fmt.Fprintf(w, "%s: %s\n%s%s", path, info, included, listFiles(info.Files, // The server is older.
+	_, err := fmt.Fprintf(w, "%s: %s\n%s%s", path, info, included, listFiles(info.Files,
 		"The backup does not contain these files. Copy them from the directories of the nodes that have them:"))
 	return err
 }

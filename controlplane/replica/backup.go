@@ -82,9 +82,10 @@ func (b *BackupInfo) String() string {
 	return fmt.Sprintf("backup of %s (shards: %d, %v)", b.Taken.UTC().Format(time.RFC3339), b.Shards, b.Contents)
 }
 
-// IsIncomplete reports whether the server has tried to include a file, and has failed.
+// IsIncomplete reports whether the server has tried to include a file of a durable actor, and has failed. Other actors
+// have no promise that their states last, so their missing files must not stop all backups.
 func (b *BackupInfo) IsIncomplete() bool {
-	return slices.ContainsFunc(b.Files, func(f ActorFile) bool { return f.Problem != "" })
+	return slices.ContainsFunc(b.Files, func(f ActorFile) bool { return f.Problem != "" && f.Durable })
 }
 
 // Backup writes everything that was acknowledged before the call, and the files that its detached actors need. Writes
@@ -185,7 +186,9 @@ func (b *openedBackup) finish(actors []storedActor, keep fileKeeper) (*BackupInf
 		}
 		for _, f := range a.files {
 			if lacks(f) {
-				info.Files = append(info.Files, ActorFile{Path: f.Path, Actor: a.name, Problem: problems[f.Path]})
+				info.Files = append(info.Files, ActorFile{
+					Path: f.Path, Actor: a.name, Problem: problems[f.Path], Durable: a.durable,
+				})
 			}
 		}
 	}

@@ -22,6 +22,8 @@ type ActorFile struct {
 	Actor string `json:"actor"`
 	// Problem says why the server could not read the file. It is empty for a backup of version 1, which has no files.
 	Problem string `json:"problem,omitempty"`
+	// Durable says that the actor has a durable state.
+	Durable bool `json:"durable,omitempty"`
 }
 
 func pathsOf(files []backupfiles.File) (paths []string) {

@@ -167,10 +167,18 @@ func TestARestoreKeepsTheDurableActorsAndPutsTheirFilesInPlace(t *testing.T) {
 	}
 }
 
+func TestAMissingFileOfAnActorThatIsNotDurableLeavesABackupComplete(t *testing.T) {
+	t.Parallel()
+	info, err := CheckBackup(bytes.NewReader(backUpSample(t, sampleFiles("durable"))))
+	if err != nil || info.IsIncomplete() || len(info.Files) == 0 {
+		t.Errorf("the backup is described as %#v: %v", info, err)
+	}
+}
+
 func TestABackupSaysWhichFileItLacks(t *testing.T) {
 	t.Parallel()
 	backup, nodeDir := backUpSample(t, sampleFiles("plain")), t.TempDir()
-	want := []ActorFile{{Path: statePath("durable"), Actor: "durable", Problem: "no node has it"}}
+	want := []ActorFile{{Path: statePath("durable"), Actor: "durable", Problem: "no node has it", Durable: true}}
 	if info, err := CheckBackup(bytes.NewReader(backup)); err != nil || !info.IsIncomplete() ||
 		!slices.Equal(info.Files, want) {
 		t.Errorf("the backup is described as %#v: %v", info, err)
