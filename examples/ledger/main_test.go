@@ -163,7 +163,7 @@ func TestARestoreSaysThatTheProgramIsMissingAndContinuesOnceItIsCopied(t *testin
 func TestAServerKeepsWorkingAfterTheActorHasMovedToAnotherPackage(t *testing.T) {
 	long.Test(t, "it builds two releases")
 	t.Parallel()
-	old, moved, m := build(t, "1"), build(t, "2", "-overlay", movedStubs(t)), startMachines(t, 1)[0]
+	old, moved, m := build(t, "1"), build(t, "2", "-overlay", movedStubs(t)), startMachines(t, 1, "")[0]
 	m.deploy(old)
 	m.serve(old)
 	wait.Until(t, "the first transfer", func() bool { return transfers("http://" + m.address) })
