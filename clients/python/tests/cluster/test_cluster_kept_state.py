@@ -87,6 +87,36 @@ def test_an_actor_that_every_node_has_declined(group: Nodes, tmp_path: Path, rem
         assert deploy(server).stdout == "100\n"
 
 
+def test_code_that_has_lost_its_checkpoint_methods(group: Nodes, tmp_path: Path) -> None:
+    class Account:
+        balance = 0
+
+        def __init__(self) -> None:
+            if (tmp_path / "overwritten").exists():
+                del type(self).__checkpoint__, type(self).__restore__
+
+        def deposit(self, amount: int) -> int:
+            self.balance += amount
+            return self.balance
+
+        def __checkpoint__(self) -> int:
+            return self.balance
+
+        def __restore__(self, balance: int) -> None:
+            self.balance = balance
+
+    node = group.start("node", "up")
+    mobula.init(str(node.directory))
+    lasting = {"durable": True, "max_restarts": -1, "max_task_retries": -1, "lifetime": "detached", "name": "account"}
+    account = mobula.remote(Account).options(**lasting).remote()
+    assert mobula.get(account.deposit.remote(100)) == 100
+    (tmp_path / "overwritten").touch()
+    mobula.kill(account, no_restart=False)
+    eventually(lambda: "no methods that save" in listed(node)["cause"], "the failed restart")
+    (tmp_path / "overwritten").unlink()
+    assert mobula.get(account.deposit.remote(1), timeout=100) == 101
+
+
 @pytest.mark.long
 def test_an_environment_that_cannot_be_built_for_a_while(group: Nodes, tmp_path: Path) -> None:
     wheel = tmp_path / "rates-1.0-py3-none-any.whl"
