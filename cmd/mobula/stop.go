@@ -28,7 +28,8 @@ Cancelled error that names you. A running task is interrupted as if its program 
   mobula list tasks --state running
   mobula cancel 0c6e2a19b1f94d7700000000000000a3`
 
-const killHelp = `Kill an actor. Its calls fail with an ActorDied error that names you.
+const killHelp = `Kill an actor. Its calls fail with an ActorDied error that names you. Without --restart, this also
+deletes its saved state.
 
   mobula list actors
   mobula kill 0c6e2a19b1f94d770000000000000007`

@@ -37,14 +37,14 @@ func (at *ActorTable) Restart(a *kernel.Actor, pause time.Duration) {
 // announcePause tells the driver why an actor does not restart at once. The owner of an actor whose restart has failed
 // learns that the actor is on this node, so that calls come here and get the reason for their wait.
 func (at *ActorTable) announcePause(a *kernel.Actor) {
-	what := "crashes repeatedly, and restarts after growing pauses"
+	what, hint := "crashes repeatedly, and restarts after growing pauses", ` If that is a call, "mobula cancel" stops it.`
 	if a.RestartFails() {
-		what = "has failed to restart. It keeps its state, and tries again"
+		what, hint = "has failed to restart. It keeps its state, and tries again", ""
 		if o := a.Creation.Object(); o.Value() == nil {
 			at.objects.Resolve(o, objects.EmptyValue())
 		}
 	}
-	at.jobs.WarnOnce(a.Job, fmt.Sprintf("Actor %s %s.", a, what), `"mobula list actors" shows the cause.`)
+	at.jobs.WarnOnce(a.Job, fmt.Sprintf("Actor %s %s.", a, what), `"mobula list actors" shows the cause.`+hint)
 }
 
 // endPause schedules the constructor t. After a failed restart, it first checks what a new actor would need.

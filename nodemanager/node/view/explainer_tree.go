@@ -110,9 +110,12 @@ func (e *explanation) actor(a *kernel.Actor) {
 		e.object(a.Handle, 1)
 	case a.State() == lifecycle.Restarting:
 		t := kernel.TaskBehind(a.CreationTask())
-		if e.explainer.waitsForTransfer(t) {
+		switch {
+		case a.PausesBeforeRestart():
+			e.line(1, "it pauses before its next restart: %s", a.LastEnd().GetMessage())
+		case e.explainer.waitsForTransfer(t):
 			e.line(1, "its constructor runs again: %s", e.explainer.explainPulledArgs(t))
-		} else {
+		default:
 			e.line(1, "its constructor runs again: %v", e.explainer.explainQueued(t))
 		}
 		e.about(e.explainer.stepOf(t))

@@ -298,7 +298,8 @@ func (l *Machine) freeLane(a *Actor) {
 // crashed handles the end of an incarnation. The actor restarts if it may.
 func (l *Machine) crashed(a *Actor, cause *mobulav1.ErrorValue) { l.endIncarnation(a, cause, cause, 0) }
 
-// endIncarnation is crashed with the least pause before the restart. Calls get cause, and listings get described.
+// endIncarnation is crashed with the least pause before the restart. described is cause together with what the
+// actor was running.
 func (l *Machine) endIncarnation(a *Actor, cause, described *mobulav1.ErrorValue, pause int64) {
 	if a.state == Dead {
 		return
@@ -315,7 +316,7 @@ func (l *Machine) endIncarnation(a *Actor, cause, described *mobulav1.ErrorValue
 	if a.restarts > 0 {
 		a.restarts--
 	}
-	l.Routing().takeBackCalls(a, cause)
+	l.Routing().takeBackCalls(a, described)
 	l.Routing().requeueReturned(a, a.Record.Identity().Restarting)
 	l.Routing().RefuseQueued(a, l.cfg.FromPeer, l.now)
 	a.lastEnd = described

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
 )
 
 // A call that crashes its actor does so again in each retry, and so may a constructor. The restarts then back off.
@@ -28,6 +29,12 @@ type crashes struct {
 
 // LastEnd returns why the actor's previous incarnation has ended, or nil if this node does not know of one.
 func (c *crashes) LastEnd() *mobulav1.ErrorValue { return c.lastEnd }
+
+// PausesBeforeRestart reports whether the constructor of the next incarnation waits for the end of its pause.
+func (a *Actor) PausesBeforeRestart() bool {
+	t := a.restartTask
+	return t != nil && t.missing > 0 && t.Sched.State() == scheduler.Idle && t.executor == nil
+}
 
 // note counts a crash, and returns the pause before the restart. A crash is repeated if it comes soon after the start,
 // and either no call has returned since, or the same call was running as in the previous crash.

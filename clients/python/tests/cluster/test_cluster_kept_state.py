@@ -113,6 +113,7 @@ def test_code_that_has_lost_its_checkpoint_methods(group: Nodes, tmp_path: Path)
     (tmp_path / "overwritten").touch()
     mobula.kill(account, no_restart=False)
     eventually(lambda: "no methods that save" in listed(node)["cause"], "the failed restart")
+    eventually(lambda: "no methods that save" in node.must("explain", listed(node)["actor_id"]), "the explanation")
     (tmp_path / "overwritten").unlink()
     assert mobula.get(account.deposit.remote(1), timeout=100) == 101
 
