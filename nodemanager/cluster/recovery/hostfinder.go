@@ -166,8 +166,7 @@ func (hf *HostFinder) onAnswer(x *hostSearch, l *kernel.Link, r *mobulav1.Reply)
 		}
 	case state == mobulav1.ActorLocation_STATE_DEAD:
 		a.SetIncarnation(max(a.Incarnation(), r.GetLocation().GetIncarnation()))
-		a.LeaveDeathToPeer()
-		hf.actors.End(a, r.GetError(), false)
+		hf.actors.EndAsHostSays(a, r.GetError())
 	case state == mobulav1.ActorLocation_STATE_STOPPED:
 		x.absent = true
 	}

@@ -212,13 +212,18 @@ const smallerActorHint = "Load large data in the constructor, and define the cla
 // warnNotRestorable warns the driver, once for each class and reason, that no other node can take an actor over. An
 // actor with the option durable is stopped instead.
 func (ra *RestorableActors) warnNotRestorable(a *kernel.Actor, why, hint string) {
-	if a.Spec.Written {
+	if a.Spec.Written || a.HasDurableCalls() && a.Checkpoint.Saved != nil {
 		return // Its earlier spec still serves.
 	}
 	if a.HasDurableCalls() {
 		e := a.Identity().Stopped("actors with the option durable must outlive their nodes, but " + why)
 		e.Hint = strings.TrimSuffix(hint, ".")
-		ra.Loop.GoBackground(func() { ra.Loop.Locked(func() { ra.actors.End(a, e, true) }) }) // It may be in creation.
+		ra.Loop.GoBackground(func() { // The actor may be in creation.
+			ra.Loop.Locked(func() { // It has no state to keep, because its first commit waits for the spec.
+				ra.Lifecycle.TerminateActor(&a.Actor, e, true, ra.Loop.Now())
+				ra.Loop.ApplyLifecycleEffects()
+			})
+		})
 		return
 	}
 	ra.jobs.WarnOnce(a.Job,
@@ -249,7 +254,7 @@ func (ra *RestorableActors) PrepareDrain(ctx context.Context) {
 	var unconfirmed []*kernel.Actor
 	ra.Loop.Locked(func() {
 		for a := range ra.actors.Values() {
-			if a.Persisted && !a.Spec.Stored && a.State() != lifecycle.Dead {
+			if (a.Persisted || a.Spec.Written) && !a.Spec.Stored && a.State() != lifecycle.Dead {
 				unconfirmed = append(unconfirmed, a)
 			}
 		}
@@ -273,7 +278,7 @@ func (ra *RestorableActors) canRestartElsewhere(ctx context.Context, a *kernel.A
 	if err != nil || o.incomplete || !ra.files.hasSnapshots(ctx, o.environment()) {
 		return false
 	}
-	if gone, err := ra.groups.IsGone(ctx, o.group()); gone || err != nil {
+	if gone, err := ra.groups.IsGone(ctx, o.group()); gone && !o.template.GetOptions().GetDurable() || err != nil {
 		return false
 	}
 	if o.hello.GetSendsExecutable() && ra.Config.Network != nil {

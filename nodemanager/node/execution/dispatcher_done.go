@@ -105,7 +105,7 @@ func (dp *Dispatcher) actorExited(a *kernel.Actor) {
 			call.MarkUnsent()
 		}
 	}
-	a.NoteExit()
+	a.NoteEndRequested()
 	dp.actors.End(a, a.Identity().Exited(), false)
 }
 

@@ -112,17 +112,29 @@ func (b *drainBlockers) addTasks(j *kernel.Job) {
 	b.own += j.Budget.Tasks - j.Budget.ForwardedHere
 }
 
-// addMovable counts the unfinished tasks of a restartable actor as its calls.
+// addMovable counts the unfinished tasks of a restartable actor as its calls. An actor that pauses between two
+// restarts may never start on this node, so neither its constructor nor its calls keep the node.
 func (b *drainBlockers) addMovable(a *kernel.Actor) {
 	if b.movable++; a.Checkpoint.Safety() == kernel.CheckpointPending {
 		b.checkpoints++
 	}
+	pauses := a.PausesBeforeRestart()
+	if pauses {
+		b.removeTask(a.CreationTask())
+	}
 	for call := range a.Calls() {
-		if b.calls++; kernel.TaskBehind(call).ForwardedHere() {
-			b.forwarded--
-		} else {
-			b.own--
+		if b.removeTask(call); !pauses {
+			b.calls++
 		}
+	}
+}
+
+// removeTask takes back the count of addTasks for one task.
+func (b *drainBlockers) removeTask(t *lifecycle.Task) {
+	if kernel.TaskBehind(t).ForwardedHere() {
+		b.forwarded--
+	} else {
+		b.own--
 	}
 }
 

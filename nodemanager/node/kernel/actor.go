@@ -34,7 +34,7 @@ type Actor struct {
 	Retained            bool // the node holds Handle, because the actor is detached
 	Killed              bool // a client has killed the actor
 	Persisted           bool // the actor is restorable, and its spec was offered to the control plane
-	exited              bool // the actor has asked to exit
+	endRequested        bool // see NoteEndRequested
 }
 
 // ActorSpec is the spec of an actor's constructor. It is retained for restarts.

@@ -16,10 +16,10 @@ func (t *Template) EndsOnlyOnRequest() bool {
 }
 
 // EndIsRequested reports whether a program has killed the actor without a restart, or the actor has asked to exit.
-func (a *Actor) EndIsRequested() bool { return a.Killed || a.exited }
+func (a *Actor) EndIsRequested() bool { return a.Killed || a.endRequested }
 
-// NoteExit notes that the actor has asked to exit.
-func (a *Actor) NoteExit() { a.exited = true }
+// NoteEndRequested notes that the actor has asked to exit, or that its host has ended it on request.
+func (a *Actor) NoteEndRequested() { a.endRequested = true }
 
 // mayHaveState is false if the actor is not running, and is known to have no committed state.
 func (a *Actor) mayHaveState() bool {

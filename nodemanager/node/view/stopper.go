@@ -36,6 +36,7 @@ type Stopper struct {
 func (st *Stopper) Stop(r *mobulav1.StopRequest) (*mobulav1.StopResponse, error) {
 	var name string
 	var err error
+	lasting := false
 	st.Loop.Locked(func() {
 		switch {
 		case len(r.GetJobId()) > 0:
@@ -43,9 +44,14 @@ func (st *Stopper) Stop(r *mobulav1.StopRequest) (*mobulav1.StopResponse, error)
 		case len(r.GetTaskId()) > 0:
 			name, err = st.cancelTask(id.Task(r.GetTaskId()), r.GetForce(), r.GetRequester())
 		default:
+			a := st.actors.Get(id.Actor(r.GetActorId()))
+			lasting = a != nil && !r.GetAllowRestart() && st.actors.IsRestorable(a)
 			name, err = st.killActor(id.Actor(r.GetActorId()), r.GetAllowRestart(), r.GetRequester())
 		}
 	})
+	if err == nil && lasting {
+		err = st.awaitRecord(name)
+	}
 	if status.Code(err) == codes.NotFound && len(r.GetActorId()) > 0 && !r.GetAllowRestart() {
 		if class, killed := st.killWaiting(id.Actor(r.GetActorId()), r.GetRequester()); killed {
 			name, err = class, nil
@@ -119,6 +125,18 @@ func (st *Stopper) killActor(aid id.Actor, allowRestart bool, requester string) 
 	st.Lifecycle.KillActor(&a.Actor, a.Identity().Stopped(requester+" killed it"), allowRestart, st.Loop.Now())
 	st.Loop.ApplyLifecycleEffects()
 	return a.Template.Name, nil
+}
+
+// awaitRecord waits until the control plane has the kill of an actor, which another node would restart if this node
+// were lost before that. It runs without the lock.
+func (st *Stopper) awaitRecord(class string) error {
+	ctx, cancel := context.WithTimeout(st.Ctx, st.Limits.Answer)
+	defer cancel()
+	if err := st.recorder.Flush(ctx); err != nil {
+		return status.Errorf(codes.Unavailable, "the actor of class %s has stopped, but the control plane has not "+
+			"recorded that yet, so it may restart if its node is lost: %v", class, err)
+	}
+	return nil
 }
 
 // killWaiting kills an actor that waits for a node. The control plane grants that to one node only. It runs without the

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import signal
 import subprocess
 import sys
+import time
 import zipfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import Any
 
@@ -116,6 +120,98 @@ def test_code_that_has_lost_its_checkpoint_methods(group: Nodes, tmp_path: Path)
     eventually(lambda: "no methods that save" in node.must("explain", listed(node)["actor_id"]), "the explanation")
     (tmp_path / "overwritten").unlink()
     assert mobula.get(account.deposit.remote(1), timeout=100) == 101
+
+
+@mobula.remote(durable=True, max_restarts=-1, max_task_retries=-1, lifetime="detached", name="account")
+class Counter:
+    count = 0
+
+    def __init__(self, table: bytes = b"") -> None:
+        if os.path.exists(os.environ.get("BROKEN_MOUNT", "")):
+            raise OSError("the mount is broken")
+
+    def add(self) -> int:
+        self.count += 1
+        return self.count
+
+    def leave(self) -> None:
+        mobula.exit_actor()
+
+    def __checkpoint__(self) -> int:
+        return self.count
+
+    def __restore__(self, count: int) -> None:
+        self.count = count
+
+
+@pytest.mark.parametrize("owner", ["server", "member", "member after its restart"])
+def test_a_drain_moves_an_actor_whose_restarts_fail_on_its_node(group: Nodes, tmp_path: Path, owner: str) -> None:
+    server = group.start("server", "up", "--listen", "127.0.0.1")
+    joining = [*server.join_arguments(), "--resource", "disk=1"]
+    member = group.start("member", *joining, env={"BROKEN_MOUNT": str(tmp_path / "broken")})
+    mobula.init(str((server if owner == "server" else member).directory), namespace="bank")
+    assert mobula.get(Counter.options(resources={"disk": 1}).remote().add.remote()) == 1
+    mobula.shutdown()
+    mobula.init(str(server.directory), namespace="bank")
+    (tmp_path / "broken").touch()
+    if owner == "member after its restart":
+        member.kill()
+        member.start()
+    else:
+        mobula.kill(mobula.get_actor("account"), no_restart=False)
+    eventually(lambda: "the mount is broken" in listed(server)["cause"], "the failed restart")
+    count = mobula.get_actor("account").add.remote()
+    group.start("healthy", *joining)
+    server.must("drain", member.id, "--timeout", "30s")
+    assert mobula.get(count, timeout=60) == 2
+
+
+def test_an_actor_whose_late_argument_cannot_be_stored_stops(group: Nodes) -> None:
+    @mobula.remote(num_cpus=0)
+    def load() -> bytes:
+        time.sleep(0.5)  # The ref must not be ready at the creation.
+        return os.urandom(33 << 20)
+
+    mobula.init(str(group.start("node", "up", "--store-bytes", "200MiB").directory))
+    with pytest.raises(exceptions.ActorDiedError, match="must outlive their nodes"):
+        mobula.get(Counter.remote(load.remote()).add.remote(), timeout=60)
+
+
+def test_an_exit_outlasts_the_loss_of_the_host_before_its_record(group: Nodes) -> None:
+    server = group.start("server", "up", "--listen", "127.0.0.1")
+    owner = group.start("owner", *server.join_arguments())
+    host = group.start("host", *server.join_arguments(), "--resource", "disk=1")
+    mobula.init(str(owner.directory), namespace="bank")
+    counter = Counter.options(resources={"disk": 1}, durable=False).remote()
+    assert mobula.get(counter.add.remote()) == 1
+    server.process.send_signal(signal.SIGSTOP)
+    try:
+        # The host sends one batch of records at a time, and that of the checkpoint gets no answer.
+        assert mobula.get(counter.add.remote()) == 2
+        time.sleep(0.3)
+        with pytest.raises(exceptions.ActorDiedError):
+            mobula.get(counter.leave.remote())
+        with pytest.raises(exceptions.ActorDiedError):
+            mobula.get(counter.add.remote())
+        host.kill()
+    finally:
+        server.process.send_signal(signal.SIGCONT)
+    eventually(lambda: listed(server)["state"] == "dead", "the record of the exit")
+
+
+def test_the_command_kill_returns_only_when_the_kill_is_recorded(group: Nodes) -> None:
+    server = group.start("server", "up", "--listen", "127.0.0.1")
+    member = group.start("member", *server.join_arguments(), "--resource", "disk=1")
+    mobula.init(str(member.directory), namespace="bank")
+    assert mobula.get(Counter.options(resources={"disk": 1}).remote().add.remote()) == 1
+    actor = listed(member)["actor_id"]
+    with ThreadPoolExecutor() as pool:
+        server.process.send_signal(signal.SIGSTOP)
+        kill = pool.submit(member.must, "kill", actor)
+        returned = wait([kill], timeout=1).done
+        server.process.send_signal(signal.SIGCONT)
+    assert not returned
+    assert "Killed" in kill.result()
 
 
 @pytest.mark.long
