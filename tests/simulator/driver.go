@@ -8,6 +8,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
+// namespace is that of all jobs.
+const namespace = "shared"
+
 // startDriver starts a job with some variables. If the job's node takes no jobs, it uses the first node that does, or
 // waits for one.
 func (w *world) startDriver(j *job, vars variables) {
@@ -22,7 +25,7 @@ func (w *world) startDriver(j *job, vars variables) {
 	n := candidates[i].node
 	p := w.newProcess(n, j.name)
 	p.job, j.driver = j, p
-	p.hello(&mobulav1.Hello{Role: mobulav1.Role_ROLE_DRIVER, Program: j.name, Namespace: "shared"})
+	p.hello(&mobulav1.Hello{Role: mobulav1.Role_ROLE_DRIVER, Program: j.name, Namespace: namespace})
 	go func() { _ = n.manager.ServeOwner(p.nodeEnd) }() // The driver notices a refusal.
 	go func() {
 		p.await(func() bool { return p.welcome != nil })

@@ -44,7 +44,7 @@ func (in *injector) after(d time.Duration, f func()) {
 
 func (in *injector) inject(f scenario.Fault, trigger *run) {
 	w := in.world
-	if f.Node <= scenario.Here {
+	if f.Node <= scenario.Here && f.Node != scenario.Everywhere {
 		r := trigger
 		for ; f.Node < scenario.Here && r.work != nil; f.Node++ {
 			r = r.work.parent
@@ -54,7 +54,7 @@ func (in *injector) inject(f scenario.Fault, trigger *run) {
 	if f.Peer == f.Node {
 		f.Peer = f.Node%scenario.Node(len(w.machines)) + 1
 	}
-	m := w.machines[f.Node-1]
+	m := w.machines[max(f.Node, 1)-1]
 	// The first node always comes back, so that all work can run somewhere.
 	if m.number == 1 && f.Duration == scenario.Forever && (f.Kind == scenario.KillNode || f.Kind == scenario.PowerOff) {
 		f.Duration = scenario.Lease
@@ -80,6 +80,8 @@ func (*injector) applies(f scenario.Fault, m *machine, trigger *run) bool {
 		return n.exited == 0
 	case scenario.Pause:
 		return n.exited == 0 && !n.stopping && n.thaw == nil
+	case scenario.Reboot:
+		return !n.isDown() && !n.stopping && !n.draining && n.thaw == nil
 	case scenario.DeclareDead:
 		return !n.isDown() && !n.stopping
 	case scenario.Drain, scenario.ForceDrain:
@@ -112,6 +114,15 @@ func (in *injector) begin(f scenario.Fault, m *machine, trigger *run) (heal func
 		disturb(m)
 		n.pause()
 		return n.resume
+	case scenario.Reboot:
+		n.reboot(f.Duration)
+		return func() {} // The fault lasts until the node starts again.
+	case scenario.BreakEnvironment:
+		if f.Node == scenario.Everywhere {
+			m = nil
+		}
+		h.brokenEnvironments = append(h.brokenEnvironments, &disturbance{m, during})
+		return func() {} // The period ends by itself.
 	case scenario.DeclareDead:
 		n.markLost()
 		n.pool.closed = true

@@ -122,10 +122,12 @@ func (h *history) isSafe(x *work) bool {
 	}
 	r := x.runs[0]
 	ended := x.job.exited != 0 && x.job.exited < r.finished+commitTime || x.group != nil && x.group.stopped != 0
+	// The answer of a durable call waits for a commit, and the actor may stop meanwhile.
+	ended = ended || x.actor != nil && x.actor.op.Durable && x.actor.group != nil && x.actor.group.stopped != 0
 	return !ended && r.process.end != crashed &&
 		!slices.ContainsFunc([]*node{r.process.node, x.owner()}, func(n *node) bool {
 			return n.isDown() || h.partitionsOf(n) > 0 || h.disturbed(n, r.began, h.clock.Now())
-		}) && (x.actor == nil || x.actor.kills == 0 && r.incarnation.ended == 0)
+		}) && (x.actor == nil || x.actor.kills == 0 && x.actor.stopped == 0 && r.incarnation.ended == 0)
 }
 
 // reasonToStop returns why the program or the end of a job may have stopped some work.
@@ -365,6 +367,10 @@ func (h *history) reasonToDie(x *work) string {
 		return "the actor's large argument is lost with its creator and its host"
 	case creator.isLost() && x.liveIncarnation() == nil && namesExhaustedTask(h, x):
 		return "the actor's new owner is lost too, and a task in its arguments has no retries left"
+	case x.op.Raises:
+		return "the actor's constructor has failed"
+	case mayLackEnvironment(h, x, x.at):
+		return "no node can provide the actor's environment"
 	case hasLostCheckpoint(h, x):
 		return "both copies of the actor's large checkpoint are lost"
 	case len(x.runs) == 0 && x.op.GetIfExists &&
@@ -403,7 +409,12 @@ func namesExhaustedTask(h *history, x *work) bool {
 // reasonToFailCall returns why a call may fail. Only the caller's node and the actor's hosts count.
 func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 	for _, actor := range h.candidates(x.actor) {
-		if reason := h.reasonToDie(actor); reason != "" && (slices.Contains(deadKinds, kind) || len(actor.runs) == 0) {
+		if actor.keepsState() {
+			if reason := hindrance(h, actor, x.at); reason != "" && slices.Contains(interruptedKinds, kind) {
+				return reason
+			}
+		} else if reason := h.reasonToDie(actor); reason != "" &&
+			(slices.Contains(deadKinds, kind) || len(actor.runs) == 0) {
 			return reason
 		}
 		if kind == mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED && isReplayedAfter(x.parent, actor) {

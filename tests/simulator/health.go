@@ -21,6 +21,9 @@ const (
 	stallDuringCut = 150 * time.Second
 	// stallWithoutCheckpoint allows for a call that uses ten retries while its actor waits for a node with its state.
 	stallWithoutCheckpoint = 150 * time.Second
+	// stallWhileHindered allows for a call of a durable actor that cannot restart. It uses its three attempts one after
+	// another, and each may take 45 seconds.
+	stallWhileHindered = 150 * time.Second
 )
 
 // checkStall is called before each event.
@@ -31,6 +34,8 @@ func checkStall(h *history) {
 	}
 	limit := quietTime
 	switch {
+	case slices.ContainsFunc(h.works, func(x *work) bool { return x.op.Durable && hindrance(h, x, from) != "" }):
+		limit = stallWhileHindered
 	case slices.ContainsFunc(h.partitions, func(p *partition) bool { return p.until > from }):
 		limit = stallDuringCut
 	case slices.ContainsFunc(h.works, func(x *work) bool { return hasLostCheckpoint(h, x) }):
@@ -51,7 +56,7 @@ func checkStall(h *history) {
 
 // isHealthy reports whether no fault has hit a node, the network or the servers so far.
 func isHealthy(h *history) bool {
-	return len(h.partitions) == 0 && len(h.disturbances) == 0 &&
+	return len(h.partitions) == 0 && len(h.disturbances) == 0 && len(h.brokenEnvironments) == 0 &&
 		!slices.ContainsFunc(h.nodes, func(n *node) bool { return n.isDown() || n.draining })
 }
 
@@ -119,7 +124,8 @@ func (w *world) garbage(fail failure) {
 // name.
 func mayBeNeeded(h *history) map[*work]bool {
 	next := filter(h.works, func(x *work) bool {
-		return x.op.Kind == scenario.Actor && x.op.Detached && (x.stopped == 0 || x.liveIncarnation() != nil) ||
+		return x.op.Kind == scenario.Actor && x.op.Detached &&
+			(x.stopped == 0 || x.liveIncarnation() != nil || x.mayHaveMissedDeletion()) ||
 			x.op.Kind != scenario.Actor && x.isUnfinished() && !x.job.hasEnded() ||
 			slices.ContainsFunc(x.runs, (*run).isRunning)
 	})

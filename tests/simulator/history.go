@@ -35,7 +35,9 @@ type history struct {
 	partitions []*partition
 	// disturbances are the periods in which a node may not get answers from the control plane.
 	disturbances []*disturbance
-	violations   []*violation
+	// brokenEnvironments are the periods in which a machine cannot provide the environments of actors.
+	brokenEnvironments []*disturbance
+	violations         []*violation
 }
 
 func newHistory(clock *network.Scheduler, detail Detail, out io.Writer) *history {
@@ -65,6 +67,7 @@ type job struct {
 	driver   *process // nil until it has started
 	next     *job     // starts when this driver has exited
 	settling bool     // the driver has reached Settle
+	isAudit  bool     // it checks a durable actor after all other jobs
 	exited   time.Duration
 	warnings []string // what the driver has been told
 }
@@ -112,6 +115,8 @@ type work struct {
 	incarnations []*incarnation
 	checkpoints  []*work
 	ledger       ledger // of an actor with the option durable
+	life         life   // of a detached actor with the option durable
+	replaces     *work  // the actor whose code it has become
 	failed       bool   // its submitter has got an error for it
 	delivered    bool   // its submitter has got an outcome for it
 	abandoned    string // why it may be stopped as an orphan
@@ -165,6 +170,7 @@ func (h *history) named(name string) []*work {
 // run is one execution of a script: by a driver, or as an attempt of a task, a constructor or a call.
 type run struct {
 	work        *work // nil for a driver
+	code        *work // has its arguments and its script; it differs from work only in the constructor of new code
 	job         *job
 	process     *process
 	incarnation *incarnation // nil unless an actor runs the script
@@ -204,13 +210,15 @@ func (r *run) outlivesDriver() bool {
 // incarnation is an actor in one process, from the start of its constructor.
 type incarnation struct {
 	actor   *work
-	id      id.Actor // differs from the actor's id in a replacement actor, which only reconstructs results
+	op      *scenario.Op // the creation whose constructor it runs
+	id      id.Actor     // differs from the actor's id in a replacement actor, which only reconstructs results
 	process *process
 	lane    *lane
 	state   variables
 	began   time.Duration
 	ended   time.Duration
 	killed  bool // a kill by the program explains its end
+	gaveWay bool // a replacement explains its end
 	// started has the calls that have started in it, in the order of their first start.
 	started []*work
 	// applied has the calls whose effects are in the state of a durable actor, in order.

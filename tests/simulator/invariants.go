@@ -96,7 +96,7 @@ func (h *history) checkStop(in *incarnation) {
 	if in.isReplacement() || p.end == crashed || p.end == withNode || p.node.isDown() || !h.mustRun(x) || !h.isHeld(x) {
 		return
 	}
-	if !x.recorded && mayBeUnrecorded(h, x) {
+	if !x.recorded && mayBeUnrecorded(h, x) || givesWay(h, in) {
 		return
 	}
 	// The actors of an unreachable cycle stop one after the other, and so do those that they hold.
@@ -197,6 +197,7 @@ func (h *history) checkStreamEnd(x *work, reader *run, items uint32) {
 func (h *history) checkFailedLookup(name string, reader *run, asked time.Duration, e *mobulav1.ErrorValue) {
 	h.event("%v does not find %q: %s", reader, name, describe(e))
 	for _, x := range h.named(name) {
+		checkKeptName(h, x, reader, asked, e)
 		in := x.liveIncarnation()
 		if in == nil || in.began > asked || !h.mustRun(x) || !h.isHeld(x) || !h.continues(reader) ||
 			h.reasonToDie(x) != "" {

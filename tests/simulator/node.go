@@ -52,7 +52,8 @@ type node struct {
 	heard, stopping, draining, forced, lostPower bool
 	// lost is when a fault has killed the node or has let its lease expire. A node that exits without that was drained.
 	lost, declaredDead, exited time.Duration
-	drainBegan                 time.Duration
+	started, drainBegan        time.Duration
+	downtime                   time.Duration // how long it stays down after a reboot
 	// leaseEnded is when its guard has killed its workers, or when its heartbeats have given up.
 	leaseEnded time.Duration
 	// toldDead says when the control plane has told this node that an epoch is dead.
@@ -88,6 +89,7 @@ func startNode(m *machine) *node {
 	n := &node{
 		name:     m.number.String(),
 		machine:  m,
+		started:  w.clock.Now(),
 		ref:      &mobulav1.NodeRef{NodeId: self[:], Epoch: 1},
 		toldDead: make(map[*node]time.Duration),
 		commands: make(map[string]bool),
@@ -184,7 +186,7 @@ func (n *node) stop() {
 		if n.exited == 0 {
 			if n.exit(); !n.draining {
 				m.booting = true
-				w.clock.After(50*time.Millisecond, m.boot)
+				w.clock.After(max(50*time.Millisecond, n.downtime), m.boot)
 			}
 		}
 	}()
@@ -246,6 +248,14 @@ func (n *node) force() {
 		_, err := n.state.Drain(context.Background(), &mobulav1.DrainRequest{NodeId: n.ref.GetNodeId(), Force: true})
 		must(err)
 	}()
+}
+
+// reboot shuts the node down without a drain, as a signal does, and starts it again after some time. The work that the
+// node has is lost.
+func (n *node) reboot(downtime time.Duration) {
+	n.forced, n.downtime = true, downtime
+	n.markLost()
+	n.stop()
 }
 
 // Dial implements kernel.Network.

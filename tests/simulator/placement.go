@@ -17,16 +17,17 @@ func (x *work) affinity() *machine {
 
 // checkPlacement checks that work starts on the node that it asks for. A soft affinity gives way to a busy node.
 func checkPlacement(h *history, r *run) {
-	x, n := r.work, r.process.node
+	x, n := r.code, r.process.node
 	if m := x.affinity(); m != nil && m != n.machine && (x.op.Hard || !x.op.CPU && !mayMissAffinity(h, x)) {
 		h.report(wrongNode, x, "%v starts, although it asks for %v", r, m.number)
 	}
 }
 
-// mayMissAffinity reports whether the node that some work asks for may have been absent, draining or out of reach.
+// mayMissAffinity reports whether the node that some work asks for may have been absent, draining, out of reach or
+// without its environment.
 func mayMissAffinity(h *history, x *work) bool {
 	m := x.affinity()
-	return m != nil && (m.joinedLate || slices.ContainsFunc(h.nodes, func(n *node) bool {
+	return m != nil && (m.joinedLate || mayLackEnvironment(h, x, 0) || slices.ContainsFunc(h.nodes, func(n *node) bool {
 		return n.machine == m && (n.isDown() || n.draining) || h.cutOff(n, m.node, 0)
 	}))
 }

@@ -67,18 +67,17 @@ func (p *pool) Start(_ context.Context, spec workerpool.Spec) (kernel.Process, e
 	}
 	p.workers = append(p.workers, c)
 	c.process.worker = newWorker(c.process, spec.Isolated)
-	go p.supervise(c)
+	go p.supervise(c, spec)
 	return c, nil
 }
 
 // supervise reports that a worker is ready, and later that it has exited.
-func (p *pool) supervise(c *child) {
+func (p *pool) supervise(c *child, spec workerpool.Spec) {
 	pr, reason := c.process,
 		&workerpool.ExitReason{Kind: workerpool.Signaled, Signal: syscall.SIGKILL, Code: -1, Started: time.Now()}
 	time.Sleep(time.Duration(pr.rand.Int64N(int64(workerStartMax))))
 	if pr.exited == 0 {
-		pr.hello(&mobulav1.Hello{Role: mobulav1.Role_ROLE_WORKER, Secret: c.secret[:], WorkerId: c.id[:]})
-		p.notify(c, nil)
+		p.begin(c, spec, reason)
 	}
 	for pr.exited == 0 {
 		pr.gone.Wait()
@@ -90,6 +89,22 @@ func (p *pool) supervise(c *child) {
 		reason.Kind, reason.Signal, reason.Code = workerpool.Clean, 0, 0
 	}
 	p.notify(c, reason)
+}
+
+// begin lets a process open its session. If the process exits instead, begin enters that into reason.
+func (p *pool) begin(c *child, spec workerpool.Spec, reason *workerpool.ExitReason) {
+	code, exits := exitAtStart(c.process.world.history, p.node.machine, spec)
+	if !exits {
+		c.process.hello(&mobulav1.Hello{
+			Role: mobulav1.Role_ROLE_WORKER, Secret: c.secret[:], WorkerId: c.id[:], Language: languageOf(spec),
+		})
+		p.notify(c, nil)
+		return
+	}
+	if reason.Kind, reason.Signal, reason.Code = workerpool.Clean, 0, code; code != 0 {
+		reason.Kind = workerpool.UserExit
+	}
+	c.process.exit(returned)
 }
 
 func (p *pool) Stop(worker id.Worker, grace time.Duration, cause workerpool.Cause) error {

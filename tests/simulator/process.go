@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
@@ -29,7 +30,7 @@ const (
 const taskFunction, actorClass, actorMethod = "Task", "Actor", "Actor.Call"
 
 // process is a driver or a worker, with its session. It is a client of the protocol in docs/internals/protocol, and
-// calls itself a Go program.
+// calls itself a Go program unless it runs in a built environment.
 type process struct {
 	name          string
 	world         *world
@@ -91,8 +92,8 @@ func (w *world) newProcess(n *node, name string) *process {
 }
 
 func (p *process) hello(h *mobulav1.Hello) {
-	h.ProtocolVersion, h.Language, h.ResultCreditBytes, h.NoDescriptors = wire.ProtocolVersion,
-		mobulav1.Language_LANGUAGE_GO, 1<<40, true
+	h.ProtocolVersion, h.ResultCreditBytes, h.NoDescriptors = wire.ProtocolVersion, 1<<40, true
+	h.Language = cmp.Or(h.GetLanguage(), mobulav1.Language_LANGUAGE_GO)
 	for _, name := range []string{taskFunction, actorClass, actorMethod} {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: 1})
 	}

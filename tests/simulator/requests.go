@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"cmp"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -32,8 +33,9 @@ func (s *script) submit(op *scenario.Op, actor *ref) {
 	if s.attempt != nil {
 		m.Parent = s.attempt.GetHandle()
 	}
-	if actor != nil {
-		x.actor, x.job, x.pickled, m.ActorId = actor.work, actor.work.job, actor.pickled, actor.work.id[:]
+	if op.Kind == scenario.Call {
+		x.actor = cmp.Or(actor.work.replaces, actor.work)
+		x.job, x.pickled, m.ActorId = x.actor.job, actor.pickled, actor.work.id[:]
 		x.handle, x.unresolved = actor.work, actor.work.op.GetIfExists && actor.held &&
 			(p.objects[actor.object()].expected ||
 				actor.work.parent.process != p && x.at < actor.work.at+commitTime) // Only its creator sees the answer.
@@ -47,7 +49,9 @@ func (s *script) submit(op *scenario.Op, actor *ref) {
 	}
 	p.submit(m)
 	x.sequence = len(p.submitted)
-	s.assign(s.vars, op.ID, &ref{work: x, held: true})
+	if s.assign(s.vars, op.ID, &ref{work: x, held: true}); op.Replace {
+		s.awaitReplacement(x)
+	}
 }
 
 func (s *script) templateOf(x *work) *mobulav1.Template {
@@ -75,7 +79,8 @@ func (s *script) templateOf(x *work) *mobulav1.Template {
 		return m
 	}
 	m.Kind, m.Name, m.Class = mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, actorClass, actorClass
-	o.MaxRestarts, o.Name, o.GetIfExists = retries, op.Name, op.GetIfExists
+	o.MaxRestarts, o.Name, o.GetIfExists, o.Replace = retries, op.Name, op.GetIfExists, op.Replace
+	setEnvironment(m, op.Environment)
 	if op.Detached {
 		o.Lifetime = mobulav1.Lifetime_LIFETIME_DETACHED
 	}

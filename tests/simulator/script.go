@@ -25,8 +25,8 @@ func newScript(p *process, r *run) *script {
 
 // runAttempt runs a task, a constructor or a call, and returns its encoded result.
 func (s *script) runAttempt() []byte {
-	x, op := s.work, s.work.op
-	s.unpack(x, decode[mobulav1.Value](s.attempt.GetArgs()))
+	x, op := s.work, s.code.op
+	s.unpack(s.code, decode[mobulav1.Value](s.attempt.GetArgs()))
 	for _, arg := range s.attempt.GetResolved() {
 		if value := arg.GetValue(); len(value) > 0 {
 			s.unpack(x.args[arg.GetPosition()], decode[mobulav1.Value](value))
@@ -34,7 +34,9 @@ func (s *script) runAttempt() []byte {
 			s.fetch(x.args[arg.GetPosition()], id.Object(arg.GetObjectId()))
 		}
 	}
-	if op.Kind == scenario.Actor {
+	if op.Kind == scenario.Actor && op.Raises {
+		s.history.counts[failedConstructor]++
+	} else if op.Kind == scenario.Actor {
 		s.restoreCheckpoint()
 	}
 	s.execute(op.Body)

@@ -78,6 +78,7 @@ func (s *servers) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.B
 		checkRepetition(s.history, s.sender, batch)
 		s.history.checkDeadSender(s.sender, before, after)
 	}
+	checkKeptStates(s.history, after)
 	for _, n := range s.history.nodes {
 		if n.declaredDead == 0 && before.Alive(n.ref) && !after.Alive(n.ref) {
 			n.declaredDead = s.clock.Now()

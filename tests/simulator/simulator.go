@@ -41,6 +41,9 @@ const (
 	pollInterval = 100 * time.Millisecond
 )
 
+// cleanUpJob is the name of the job that removes what is detached.
+const cleanUpJob = "cleanup"
+
 // Detail says how much a run writes to its trace.
 type Detail int
 
@@ -146,6 +149,7 @@ func (w *world) play() {
 	w.await(patience, func() bool {
 		return !w.faults.active() && !slices.ContainsFunc(w.machines, (*machine).isChanging) && w.history.isQuiet()
 	})
+	w.checkAtRest(environmentTime, w.restartedActors)
 	w.checkRest()
 
 	w.checkAtRest(drainTime, w.drains)
@@ -159,6 +163,7 @@ func (w *world) play() {
 	})
 	w.checkRest()
 
+	w.auditStates()
 	w.removeDetached()
 	w.checkAtRest(releaseTime, w.leftovers)
 }
@@ -167,7 +172,7 @@ func (w *world) play() {
 func (w *world) checkRest() {
 	w.checkAtRest(patience, w.hangs)
 	w.checkAtRest(cleanUpTime, w.survivors, w.orphans, w.stoppedWork, w.staleRecords, w.recordedKills, w.groupRecords,
-		w.objectRecords, w.budgetWarnings)
+		w.objectRecords, w.budgetWarnings, w.deletedStates)
 	w.checkAtRest(releaseTime, w.garbage)
 }
 
@@ -213,7 +218,7 @@ func (w *world) removeDetached() {
 	}
 	if len(spec.Script) > 0 {
 		add(scenario.Op{Kind: scenario.Sleep, Duration: time.Second}) // A kill has no reply.
-		j := w.history.addJob("cleanup", spec)
+		j := w.history.addJob(cleanUpJob, spec)
 		w.startDriver(j, vars)
 		w.await(patience, func() bool { return !j.isRunning() })
 	}

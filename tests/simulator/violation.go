@@ -63,6 +63,11 @@ const (
 	wrongBudgetWarning Symptom = "15: the warning about a full budget is missing or wrong"
 	answeredCallIsLost Symptom = "16: the state of a durable actor lacks an answered call"
 	appliedTwice       Symptom = "16: a call of a durable actor takes effect twice"
+	stateIsDeleted     Symptom = "17: a detached durable actor loses its state or its name without a request"
+	stateRemains       Symptom = "17: a state remains although a program has asked for its deletion"
+	calledDead         Symptom = "17: a lookup says that a detached durable actor is gone"
+	staysDown          Symptom = "17: a detached durable actor does not come back"
+	wrongReplacement   Symptom = "17: a replacement fails without a reason, or hides its failure"
 )
 
 // Violation is a failure of an invariant.

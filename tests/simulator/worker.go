@@ -75,23 +75,19 @@ func (wk *worker) onFrame(kind mobulav1.FrameKind, payload []byte) {
 func (wk *worker) onSent(data []byte) {
 	for frame := range network.Frames(data) {
 		if kindOf(frame) == mobulav1.FrameKind_FRAME_KIND_EXECUTE {
-			x := workOf(wk.process.world.history, decode[mobulav1.Execute](frame[wire.HeaderSize:]))
+			x, _ := workOf(wk.process.world.history, decode[mobulav1.Execute](frame[wire.HeaderSize:]))
 			x.received = append(x.received, wk.process)
 		}
 	}
 }
 
-func workOf(h *history, m *mobulav1.Execute) *work {
-	return h.works[decodeContents(decode[mobulav1.Value](m.GetArgs()).GetMeta()).origin]
-}
-
 func (wk *worker) enqueue(m *mobulav1.Execute) {
 	p := wk.process
-	x := workOf(p.world.history, m)
+	x, code := workOf(p.world.history, m)
 	if wk.lanes[m.GetLane()] == nil || x.op.Kind == scenario.Actor {
 		wk.lanes[m.GetLane()] = &lane{concurrent: x.op.Concurrent}
 	}
-	a := &attempt{Execute: m, lane: wk.lanes[m.GetLane()], run: &run{work: x, job: x.job}}
+	a := &attempt{Execute: m, lane: wk.lanes[m.GetLane()], run: &run{work: x, code: code, job: code.job}}
 	wk.attempts[m.GetHandle()], a.lane.queue = a, append(a.lane.queue, a)
 	wk.advance(a.lane)
 }
@@ -116,7 +112,8 @@ func (wk *worker) advance(l *lane) {
 			}
 			wk.reply(a, result)
 			// The constructor has failed.
-			if in := a.run.incarnation; a.run.cancelled && in != nil && in.actor == a.run.work && in.ended == 0 {
+			if in := a.run.incarnation; (a.run.cancelled || a.run.code.op.Raises) && in != nil &&
+				in.actor == a.run.work && in.ended == 0 {
 				wk.dropActor(in.id)
 			}
 			wk.process.releaseAll(s.vars)
@@ -136,7 +133,8 @@ func (wk *worker) begin(a *attempt) *script {
 	switch x.op.Kind {
 	case scenario.Actor:
 		r.incarnation = &incarnation{
-			actor: x, id: id.Actor(a.GetActorId()), process: p, lane: a.lane, state: make(variables), began: r.began,
+			actor: x, op: r.code.op, id: id.Actor(a.GetActorId()), process: p, lane: a.lane, state: make(variables),
+			began: r.began,
 		}
 		wk.actors = append(wk.actors, r.incarnation)
 	case scenario.Call:
@@ -150,7 +148,7 @@ func (wk *worker) begin(a *attempt) *script {
 	if x.runs = append(x.runs, r); x.op.Kind == scenario.Actor && !r.incarnation.isReplacement() {
 		x.incarnations = append(x.incarnations, r.incarnation)
 	}
-	p.world.faults.began(x.op, r)
+	p.world.faults.began(r.code.op, r)
 	return s
 }
 
@@ -163,7 +161,7 @@ func (wk *worker) actor(aid id.Actor) *incarnation {
 
 // reply sends the outcome of an attempt.
 func (wk *worker) reply(a *attempt, result []byte) {
-	m := &mobulav1.Done{Handle: a.GetHandle(), Results: [][]byte{result}, RunNs: 1, Failed: a.run.work.op.Raises}
+	m := &mobulav1.Done{Handle: a.GetHandle(), Results: [][]byte{result}, RunNs: 1, Failed: a.run.code.op.Raises}
 	if a.run.cancelled {
 		m.Failed, m.Results[0] = true, errorvalue.Encode(&mobulav1.ErrorValue{
 			Kind:      mobulav1.ErrorKind_ERROR_KIND_CANCELLED,
@@ -172,6 +170,9 @@ func (wk *worker) reply(a *attempt, result []byte) {
 		})
 	} else {
 		m.RunNs += int64(a.run.finished - a.run.began)
+		if m.ExitActor = a.run.work.op.Exits; m.GetExitActor() {
+			a.run.work.actor.stopped = a.run.finished
+		}
 	}
 	delete(wk.attempts, a.GetHandle())
 	wk.process.send(mobulav1.FrameKind_FRAME_KIND_DONE, m)

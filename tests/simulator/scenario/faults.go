@@ -62,6 +62,10 @@ func (g *generator) duration(kind FaultKind) time.Duration {
 		return pick(g, short, medium, long)
 	case ForceDrain:
 		return pick(g, 0, Lease/100, short, medium)
+	case Reboot:
+		return pick(g, short, medium, long)
+	case BreakEnvironment:
+		return pick(g, medium, long, 8*Lease, 20*Lease)
 	case LoseReplies:
 		return pick(g, short, medium)
 	default:

@@ -21,6 +21,8 @@ func (n Node) String() string {
 		return "its submitter's node"
 	case Grandparent:
 		return "the node that has submitted its submitter"
+	case Everywhere:
+		return "everywhere"
 	default:
 		return fmt.Sprintf("n%d", int(n))
 	}
@@ -81,6 +83,9 @@ func (o *Op) String() string {
 	add(o.Hard, "hard")
 	add(o.Durable, "durable")
 	add(o.LargeState, "large-state")
+	add(o.Replace, "replace")
+	add(o.Exits, "exits")
+	add(o.Environment != "", "environment=%s", o.Environment)
 	add(o.Group != 0, "group=%v", o.Group)
 	add(len(o.Args) > 0, "args=%v", o.Args)
 	add(len(o.Refs) > 0, "refs=%v", o.Refs)

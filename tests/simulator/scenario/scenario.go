@@ -56,6 +56,8 @@ const (
 	// that script.
 	Parent      Node = -3
 	Grandparent Node = -4
+	// Everywhere is all nodes, also those that join later. Only BreakEnvironment takes it.
+	Everywhere Node = -5
 )
 
 // Kind says what an operation does.
@@ -107,6 +109,17 @@ var Kinds = []Kind{
 // Forever is longer than any run.
 const Forever = time.Hour
 
+// Environment says what the workers of an actor need from their node. The empty value is nothing.
+type Environment string
+
+// The kinds of environments.
+const (
+	// BuiltEnvironment has packages, which each node installs once for each job.
+	BuiltEnvironment Environment = "built"
+	// PlainEnvironment needs no setup. While it is broken, its workers exit at their start.
+	PlainEnvironment Environment = "plain"
+)
+
 // Op is one operation. Its kind decides which fields apply.
 type Op struct {
 	ID     Var
@@ -128,13 +141,20 @@ type Op struct {
 	Items        int
 	Backpressure bool
 
-	// Raises makes a task fail with an error of the program, which has the ref in Returns as its stored part.
+	// Raises makes a task or a constructor fail with an error of the program, which has the ref in Returns as its
+	// stored part.
 	Raises bool
 	// Checkpoint makes a put the checkpoint of the actor that runs the script.
 	Checkpoint bool
 	// Durable gives an actor that option and unlimited restarts. It then saves its state after each call, in the object
 	// store if LargeState is set.
 	Durable, LargeState bool
+	// Replace gives an actor that option, and makes the script wait for the outcome. Its target only delays it until
+	// the script has found the actor.
+	Replace bool
+	// Exits makes a call ask for the exit of its actor.
+	Exits       bool
+	Environment Environment
 
 	// On is an affinity, which is soft unless Hard is set. If Group is bound, the work runs in that group instead.
 	On    Node
@@ -186,7 +206,13 @@ const (
 // after its machine was suspended. Only scripted scenarios have this fault.
 const DeclareDead FaultKind = "declare-dead"
 
-// FaultKinds lists the kinds of faults that a seed can generate.
+// Only durable seeds have these faults.
+const (
+	Reboot           FaultKind = "reboot"            // The node is shut down, and starts again in its directory.
+	BreakEnvironment FaultKind = "break-environment" // The node cannot provide the environments of actors.
+)
+
+// FaultKinds lists the kinds of faults that an ordinary seed can generate.
 var FaultKinds = []FaultKind{
 	KillNode, PowerOff, Pause, Cut, CutOneWay, CutServers, Isolate, Reset, Drain, CrashWorker, CrashDriver,
 	LoseReplies, Outage, ForceDrain, Join,

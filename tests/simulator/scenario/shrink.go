@@ -57,7 +57,7 @@ func (s *Scenario) edits() []func() {
 	}
 	for o := range s.Ops() {
 		edits = slices.Concat(edits, removals(&o.Args), removals(&o.Refs), removals(&o.Returns))
-		for _, option := range []*bool{&o.Stored, &o.Backpressure, &o.CPU, &o.Force, &o.Hard} {
+		for _, option := range []*bool{&o.Stored, &o.Backpressure, &o.CPU, &o.Force, &o.Hard, &o.LargeState} {
 			if *option {
 				edits = append(edits, func() { *option = false })
 			}
