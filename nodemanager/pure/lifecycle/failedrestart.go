@@ -3,6 +3,7 @@ package lifecycle
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -35,9 +36,21 @@ func (l *Machine) restartFailed(t *Task, e *mobulav1.ErrorValue) {
 func (l *Machine) pauseRestarts(a *Actor, e *mobulav1.ErrorValue) {
 	a.restartPause = min(max(2*a.restartPause, restartPauseFirst), restartPauseMax)
 	if a.state != Alive {
-		l.Routing().Unreached(a, a.Record.Identity().KeepsState(
-			fmt.Errorf("its restart has failed: %s", e.GetMessage())), l.now)
+		waiting := a.Record.Identity().KeepsState(fmt.Errorf("its restart has failed: %s", e.GetMessage()))
+		l.chargePeers(a, waiting)
+		l.Routing().Unreached(a, waiting, l.now)
 	}
+}
+
+// chargePeers returns the waiting calls of peers as interrupted by e, if they have retries. Only a caller's node counts
+// those, and a call that is merely refused with its incarnation would come back for ever.
+func (l *Machine) chargePeers(a *Actor, e *mobulav1.ErrorValue) {
+	for _, t := range slices.Collect(a.Calls()) { // A paused call leaves its list when it is returned.
+		if t.executor == nil && l.cfg.FromPeer(t) && t.HasRetries() {
+			l.Routing().returnCall(t, mobulav1.CallReturn_CALL_RETURN_INTERRUPTED, e)
+		}
+	}
+	a.dropDone()
 }
 
 // RestartFails reports whether the latest restart of the actor has failed, and will be repeated.
