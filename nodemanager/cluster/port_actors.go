@@ -61,6 +61,10 @@ func (c actorPort) Replace(a *kernel.Actor, target id.Actor, then func(*mobulav1
 	return c.Recovery.Requests.Begin(a, target, then)
 }
 
+func (c actorPort) CreationFailed(a *kernel.Actor, e *mobulav1.ErrorValue) {
+	c.Recovery.Deaths.OnCreationFailed(a, e)
+}
+
 func (c actorPort) Died(a *kernel.Actor, death *mobulav1.ErrorValue) (recorded bool) {
 	return c.Recovery.Deaths.OnDied(a, death)
 }

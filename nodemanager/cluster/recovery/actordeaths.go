@@ -7,6 +7,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownertransfer"
 )
@@ -55,6 +56,17 @@ func (ad *ActorDeaths) KillIfRecorded(a *kernel.Actor) {
 			ad.actors.Kill(a, &mobulav1.KillActor{NoRestart: true})
 		}
 	})
+}
+
+// OnCreationFailed keeps the calls and the handle of a durable actor from failing if this node only declines the actor.
+// Its owner then tries other nodes, or repeats the restart.
+func (ad *ActorDeaths) OnCreationFailed(a *kernel.Actor, e *mobulav1.ErrorValue) {
+	if !a.HasDurableCalls() || a.State() == lifecycle.Dead || a.OnTrial() || !isDeclinedBy(a, e) {
+		return
+	}
+	a.Decline()
+	ad.replace.moveCalls(a)
+	ad.replace.giveUpLater(a)
 }
 
 // OnDied withdraws the records of an actor that is permanently dead. It returns false if the node must still record the

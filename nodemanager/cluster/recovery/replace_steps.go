@@ -236,16 +236,10 @@ func replacedError(a *kernel.Actor) *mobulav1.ErrorValue {
 // still has; it is nil if those have not started.
 func (rs *ReplaceSteps) giveUp(a *kernel.Actor, cause *mobulav1.ErrorValue) {
 	if a.NoteReplaced(); a.State() != lifecycle.Dead {
-		routing, now := rs.Lifecycle.Routing(), rs.Loop.Now()
 		if x := a.Executor(); x != nil && kernel.LinkBehind(x) != nil {
-			routing.Suspend(&a.Actor, cause, now)
+			rs.Lifecycle.Routing().Suspend(&a.Actor, cause, rs.Loop.Now())
 		}
-		routing.RefuseQueued(
-			&a.Actor,
-			func(t *lifecycle.Task) bool { return kernel.TaskBehind(t).CountedByPeer() },
-			now,
-		)
-		rs.router.TakeCalls(a)
+		rs.moveCalls(a)
 		if a.Job.Share(); a.Job.Driverless() { // The job's record keeps it open until the new code has started.
 			rs.follower.Follow(a.Job)
 		}
@@ -256,6 +250,19 @@ func (rs *ReplaceSteps) giveUp(a *kernel.Actor, cause *mobulav1.ErrorValue) {
 		rs.disown(a.Handle)
 		rs.actors.MakeRemote(a)
 	}
+}
+
+// giveUpLater is giveUp for an actor whose constructor has just failed. That error must be delivered before the handle
+// loses it.
+func (rs *ReplaceSteps) giveUpLater(a *kernel.Actor) {
+	rs.Loop.GoBackground(func() { rs.Loop.Locked(func() { rs.giveUp(a, nil) }) })
+}
+
+// moveCalls returns the waiting calls of peers to their nodes, and moves those of this node to routes.
+func (rs *ReplaceSteps) moveCalls(a *kernel.Actor) {
+	rs.Lifecycle.Routing().RefuseQueued(&a.Actor,
+		func(t *lifecycle.Task) bool { return kernel.TaskBehind(t).CountedByPeer() }, rs.Loop.Now())
+	rs.router.TakeCalls(a)
 }
 
 // disown makes the live handle of an actor that has left this node a borrowed object. Like a handle that has travelled
@@ -305,6 +312,5 @@ func (rs *ReplaceSteps) onDied(a *kernel.Actor, death *mobulav1.ErrorValue) {
 	}
 	a.NoteReplaced()
 	rs.reportFailure(a, a.Incarnation(), death.GetMessage())
-	// The constructor's error must be delivered before the handle loses it.
-	rs.Loop.GoBackground(func() { rs.Loop.Locked(func() { rs.giveUp(a, nil) }) })
+	rs.giveUpLater(a)
 }

@@ -392,6 +392,8 @@ func (ts *TaskTable) OnFailed(t *kernel.Task, e lifecycle.Effect) {
 	}
 	ts.finishWith(t, e.Executor, e.Ran, encoded)
 	if a := t.Actor(); a != nil && t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
-		ts.Lifecycle.CreationFailed(a, errorvalue.Decode(encoded), ts.Loop.Now())
+		death := errorvalue.Decode(encoded)
+		ts.Cluster.Actors.CreationFailed(t.Target(), death)
+		ts.Lifecycle.CreationFailed(a, death, ts.Loop.Now())
 	}
 }

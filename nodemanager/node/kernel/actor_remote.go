@@ -124,7 +124,7 @@ func (a *Actor) LeaveDeathToPeer() { a.DeathRecordedByPeer = true }
 
 // MayRunElsewhere reports whether the actor is dead only as far as this node knows. It has stopped because this node
 // lost its owner or its job, and another node may restart it. Or this node has released it, and it runs until its host
-// has no handle either. Or its code is being replaced.
+// has no handle either. Or its code is being replaced. Or it has durable calls, and this node has declined it.
 func (a *Actor) MayRunElsewhere() bool {
 	if a.Remote() || a.State() != lifecycle.Dead {
 		return false
@@ -133,5 +133,6 @@ func (a *Actor) MayRunElsewhere() bool {
 	cutOff := death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
 		death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST ||
 		death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED
-	return a.LivesRemotely() || a.WasReplaced() || cutOff && a.Movable() && !a.Killed && a.Job.DriverLink != nil
+	return a.LivesRemotely() || a.WasReplaced() || a.WasDeclined() && a.HasDurableCalls() ||
+		cutOff && a.Movable() && !a.Killed && a.Job.DriverLink != nil
 }

@@ -86,6 +86,8 @@ func (noActors) KillUpstream(*Session, *mobulav1.KillActor, id.Actor, *ownership
 }
 func (noActors) CheckpointSaved(*Session, *Actor, *ownership.Object, *mobulav1.CheckpointVersion) {}
 
+func (noActors) CreationFailed(*Actor, *mobulav1.ErrorValue) {}
+
 func (noActors) Died(*Actor, *mobulav1.ErrorValue) bool { return false }
 
 func (noActors) FindAtOwner(

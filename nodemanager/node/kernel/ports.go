@@ -195,6 +195,8 @@ type ActorPort interface {
 	// Replace gives the actor with an id the code of the creation a. If it returns true, it later calls then with an
 	// error, or with nil once that code runs.
 	Replace(a *Actor, target id.Actor, then func(*mobulav1.ErrorValue)) (begun bool)
+	// CreationFailed reports that the constructor of an actor has failed with e, before the actor dies of that.
+	CreationFailed(a *Actor, e *mobulav1.ErrorValue)
 	// Died reports the final death of an actor. The node records that death unless the cluster has taken care of it.
 	Died(a *Actor, death *mobulav1.ErrorValue) (recorded bool)
 	// FindAtOwner asks the nodes in an actor's record for its handle, and gives a session a hold on it. asked is false
