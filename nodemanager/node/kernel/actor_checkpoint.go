@@ -18,6 +18,7 @@ type ActorCheckpoint struct {
 	NextVersion *mobulav1.CheckpointVersion
 
 	safety        CheckpointSafety
+	wasPending    bool   // a commit has begun, and may succeed after its incarnation has ended
 	currentFor    uint32 // the incarnation for which the control plane is known to have nothing newer than Saved
 	remoteDurable bool   // the record is that of a remote actor with the option durable
 }
@@ -38,7 +39,9 @@ const (
 func (c *ActorCheckpoint) Safety() CheckpointSafety { return c.safety }
 
 // NoteSafety sets the result of Safety.
-func (c *ActorCheckpoint) NoteSafety(s CheckpointSafety) { c.safety = s }
+func (c *ActorCheckpoint) NoteSafety(s CheckpointSafety) {
+	c.safety, c.wasPending = s, c.wasPending || s == CheckpointPending
+}
 
 // IsCurrentFor reports whether an incarnation may start from Saved without a read of the control plane.
 func (c *ActorCheckpoint) IsCurrentFor(incarnation uint32) bool {

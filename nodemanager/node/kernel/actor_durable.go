@@ -23,7 +23,7 @@ func (a *Actor) NoteEndRequested() { a.endRequested = true }
 
 // mayHaveState is false if the actor is not running, and is known to have no committed state.
 func (a *Actor) mayHaveState() bool {
-	return a.State() == lifecycle.Alive || a.AwaitsHost() || a.Checkpoint.Saved != nil ||
+	return a.State() == lifecycle.Alive || a.AwaitsHost() || a.Checkpoint.Saved != nil || a.Checkpoint.wasPending ||
 		!a.Checkpoint.IsCurrentFor(a.Incarnation())
 }
 
