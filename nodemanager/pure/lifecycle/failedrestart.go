@@ -60,10 +60,15 @@ func (a *Actor) RestartFails() bool { return a.restartPause > 0 }
 // a failed restart. An incarnation on another node is left to that node.
 func (l *Machine) StopIncarnation(a *Actor, cause *mobulav1.ErrorValue, now int64) {
 	l.now = now
-	x := cmp.Or(a.executor, a.CreationTask().executor)
-	if a.state == Dead || x == nil || x.remote {
-		return // A constructor that waits finds the cause again.
+	t := a.CreationTask()
+	switch x := cmp.Or(a.executor, t.executor); {
+	case a.state == Dead, x != nil && x.remote:
+	case x == nil: // The constructor may be in a queue that no longer gets workers.
+		l.Stop(t, cause, false, now)
+	case t.phase == unsent: // The constructor waits for its checkpoint, so there is nothing to kill.
+		l.Unsendable(t, cause, now)
+	default:
+		l.pauseRestarts(a, cause)
+		l.KillActor(a, cause, true, now)
 	}
-	l.pauseRestarts(a, cause)
-	l.KillActor(a, cause, true, now)
 }
