@@ -12,6 +12,10 @@ import (
 // actorPort implements kernel.ActorPort. It only passes each call to the components that it concerns.
 type actorPort struct{ *Components }
 
+func (c actorPort) Arriving(aid id.Actor, incarnation uint32) {
+	c.Recovery.Replace.OnConstructor(aid, incarnation)
+}
+
 func (c actorPort) Added(a *kernel.Actor) {
 	if a.Movable() {
 		c.Recovery.Restorable.CheckSize(a)

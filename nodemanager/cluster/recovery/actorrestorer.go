@@ -138,6 +138,7 @@ func (ar *ActorRestorer) answer(ctx context.Context, aid id.Actor) error {
 	if err != nil && !errors.Is(err, errCannotRestart) && !errors.Is(err, errLacksFile) {
 		return err
 	}
+	ar.replace.awaitReport(o.record)
 	var claimed <-chan struct{}
 	ar.Loop.Locked(func() {
 		switch {

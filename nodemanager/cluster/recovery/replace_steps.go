@@ -26,6 +26,8 @@ const (
 	yieldCheckMax = 50 * time.Millisecond
 	// exitGrace is how long the worker of a replaced actor may take to exit before it is killed.
 	exitGrace = 5 * time.Second
+	// reportGrace is how long the owner of a replaced actor waits for the report of its host.
+	reportGrace = time.Second
 	// failureBytesMax is how much of the new code's error is recorded.
 	failureBytesMax = 3 << 10
 )
@@ -39,7 +41,7 @@ const (
 //     worker has let go of it. The actor's owner learns it after the control plane.
 //   - A replacement fails no call that has not started. Such calls wait on the routes of their callers.
 //
-// yield and yieldUnstarted run without the lock.
+// yield, yieldUnstarted and awaitReport run without the lock.
 type ReplaceSteps struct {
 	*kernel.Shared
 	recorder       *recorder.Recorder
@@ -220,6 +222,26 @@ func (rs *ReplaceSteps) followRecord(a *kernel.Actor, record *mobulav1.ActorReco
 	return false
 }
 
+// awaitReport waits a moment if this node still owns a waiting actor. The host's report that the actor has stopped is
+// then on its way, and only that report shows which calls have not started.
+func (rs *ReplaceSteps) awaitReport(record *mobulav1.ActorRecord) {
+	if record.GetReplacement() != nil {
+		rs.until(func(waited time.Duration) bool {
+			a := rs.own(record.GetActorId())
+			return a == nil || a.State() != lifecycle.Alive || waited > reportGrace
+		})
+	}
+}
+
+// OnConstructor is called before a peer's constructor of an actor is accepted. If this node still owns an earlier
+// incarnation, a replacement has given the actor to that peer, and the host's report is on its way.
+func (rs *ReplaceSteps) OnConstructor(aid id.Actor, incarnation uint32) {
+	if a := rs.own(aid[:]); a != nil && a.State() != lifecycle.Dead && a.Detached() && a.IsAway() &&
+		incarnation > a.Incarnation() {
+		rs.giveUp(a, replacedError(a))
+	}
+}
+
 // makeWay is called before this node restarts an actor that it was granted. A report may still be on its way to this
 // node's earlier record of that actor.
 func (rs *ReplaceSteps) makeWay(record *mobulav1.ActorRecord) {
@@ -239,6 +261,7 @@ func (rs *ReplaceSteps) giveUp(a *kernel.Actor, cause *mobulav1.ErrorValue) {
 		if x := a.Executor(); x != nil && kernel.LinkBehind(x) != nil {
 			rs.Lifecycle.Routing().Suspend(&a.Actor, cause, rs.Loop.Now())
 		}
+		rs.Lifecycle.Routing().AbandonConstructor(&a.Actor)
 		rs.moveCalls(a)
 		if a.Job.Share(); a.Job.Driverless() { // The job's record keeps it open until the new code has started.
 			rs.follower.Follow(a.Job)

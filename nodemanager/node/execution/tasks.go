@@ -72,6 +72,9 @@ func (ts *TaskTable) OnSubmit(s *kernel.Session, t *kernel.Task, m *mobulav1.Sub
 	if !tmpl.Options.GetStreaming() && mayJoinTasks(s) && ts.joinExisting(s, tid, tmpl, m) {
 		return nil
 	}
+	if s.Link != nil && tmpl.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		ts.Cluster.Actors.Arriving(tid, m.GetIncarnation())
+	}
 	t.Begin(tid, tmpl, s, ts.Loop.Now())
 	t.First.CallSite, t.Parent = m.GetCallSite(), ts.parentOf(s, m.GetParent())
 	if s.Worker != nil {

@@ -73,6 +73,7 @@ func (noPlacement) GroupsNeedDriver(*Job) bool { return false }
 
 type noActors struct{}
 
+func (noActors) Arriving(id.Actor, uint32)                               {}
 func (noActors) Added(*Actor)                                            {}
 func (noActors) Scheduled(*Actor)                                        {}
 func (noActors) Aliased(*Actor, *Actor) *Actor                           { return nil }

@@ -172,6 +172,8 @@ type GroupPlan interface {
 
 // ActorPort is about the actors that involve another node, or that outlive this one.
 type ActorPort interface {
+	// Arriving reports that a peer has sent the constructor of an incarnation, before its task is entered.
+	Arriving(aid id.Actor, incarnation uint32)
 	// Added reports a new actor, before its constructor is scheduled.
 	Added(a *Actor)
 	// Scheduled reports that a new actor of this node has its name, and that its constructor is scheduled.

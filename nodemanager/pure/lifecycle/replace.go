@@ -24,3 +24,11 @@ func (r Routing) HoldCalls(a *Actor, held bool, now int64) {
 	r.m.now, a.callsHeld = now, held
 	r.m.sendCalls(a)
 }
+
+// AbandonConstructor stops waiting for a constructor that a remote executor has. TerminateActor then sends no kill,
+// which that executor would apply to whichever incarnation it has by then.
+func (r Routing) AbandonConstructor(a *Actor) {
+	if t := a.CreationTask(); t.executor != nil && t.executor.remote {
+		r.m.unassign(t)
+	}
+}
