@@ -208,7 +208,8 @@ func (ah *ActorHandover) OnReattach(s *kernel.Session, question []byte, r *mobul
 	r.Location = &mobulav1.ActorLocation{ActorId: aid[:], State: mobulav1.ActorLocation_STATE_PENDING}
 	switch {
 	case ah.replace.isYielding(aid):
-	case a == nil:
+	case a == nil, a.Detached() && a.State() != lifecycle.Dead && !a.Creation.ForwardedHere():
+		// In the second case, the control plane has given the actor to this node, and the peer has not noticed that.
 		r.Location.State = mobulav1.ActorLocation_STATE_STOPPED
 	case ah.Loop.Closing(), a.Creation.ForwardedHere() && a.Creation.From.Link.Session != nil:
 		// This node has not handled the end of that link.

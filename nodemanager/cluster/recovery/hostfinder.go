@@ -27,7 +27,7 @@ import (
 //   - The next incarnation is not scheduled before the previous one is known to have exited.
 //   - The host keeps this node's hold on the handle until that goroutine has returned.
 //
-// follow, finish, ask and afterLoss run without the lock.
+// follow, finish, ask, checkReplaced and afterLoss run without the lock.
 type HostFinder struct {
 	*kernel.Shared
 	objects *objects.Table
@@ -46,6 +46,7 @@ type hostSearch struct {
 	host    peerref.Ref
 	started bool // the owner has had the outcome of the incarnation's constructor
 	absent  bool // the host does not have the actor
+	pending bool // the host's latest answer has decided nothing
 	over    bool
 	// retained says that the search holds the handle. Values on the host may contain it, and their records outlive the
 	// host.
@@ -100,6 +101,8 @@ func (hf *HostFinder) follow(x *hostSearch) {
 		}
 		if x.absent || hf.peers.HasDied(x.host) {
 			err = hf.afterLoss(x)
+		} else if x.pending && !x.over && a.Detached() {
+			hf.checkReplaced(x)
 		}
 		if err == nil {
 			reached = time.Now()
@@ -145,8 +148,8 @@ func (hf *HostFinder) ask(change context.Context, x *hostSearch) error {
 
 // onAnswer handles the host's answer, before any later frame of the link.
 func (hf *HostFinder) onAnswer(x *hostSearch, l *kernel.Link, r *mobulav1.Reply) {
-	a := x.actor
-	switch state := r.GetLocation().GetState(); {
+	a, state := x.actor, r.GetLocation().GetState()
+	switch x.pending = state == mobulav1.ActorLocation_STATE_PENDING; {
 	case !a.AwaitsHost():
 		if state == mobulav1.ActorLocation_STATE_RUNNING {
 			remoteobjects.ReleaseAt(hf.Loop, l, a.Handle.ID)
@@ -169,6 +172,16 @@ func (hf *HostFinder) onAnswer(x *hostSearch, l *kernel.Link, r *mobulav1.Reply)
 		hf.actors.EndAsHostSays(a, r.GetError())
 	case state == mobulav1.ActorLocation_STATE_STOPPED:
 		x.absent = true
+	}
+}
+
+// checkReplaced ends the search if a replacement has taken the actor from this node. The host may by now run it for the
+// new owner, and would then never give another answer.
+func (hf *HostFinder) checkReplaced(x *hostSearch) {
+	ctx, cancel := context.WithTimeout(hf.Ctx, kernel.RecordRetryMax)
+	defer cancel()
+	if record, err := kernel.ReadActor(ctx, hf.Shared, x.actor.ID); err == nil { // Otherwise the next round reads it.
+		hf.Loop.Locked(func() { x.over = x.actor.AwaitsHost() && hf.replace.followRecord(x.actor, record, x.cause) })
 	}
 }
 
