@@ -71,6 +71,12 @@ func (jf *JobFollower) Follow(j *kernel.Job) {
 	jf.markUnread(j.ID)
 }
 
+// FollowAgain is Follow for a job that was just shared again. The record is read even if it has not changed.
+func (jf *JobFollower) FollowAgain(j *kernel.Job) {
+	jf.Follow(j)
+	jf.markUnread(j.ID)
+}
+
 // OnJobEnded stops following a job.
 func (jf *JobFollower) OnJobEnded(j *kernel.Job) {
 	if jf.followed[j.ID] != j {

@@ -264,7 +264,7 @@ func (rs *ReplaceSteps) giveUp(a *kernel.Actor, cause *mobulav1.ErrorValue) {
 		rs.Lifecycle.Routing().AbandonConstructor(&a.Actor)
 		rs.moveCalls(a)
 		if a.Job.Share(); a.Job.Driverless() { // The job's record keeps it open until the new code has started.
-			rs.follower.Follow(a.Job)
+			rs.follower.FollowAgain(a.Job)
 		}
 		rs.actors.End(a, replacedError(a), false)
 		rs.files.CollectLater()
