@@ -85,6 +85,7 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 		a.LeaveDeathToPeer()
 	}
 	if a.DeathRecordedByPeer {
+		ad.repeatRequestedEnd(a, death)
 		return true
 	}
 	if ad.actors.IsRestorable(a) && (!ad.Loop.Closing() || a.Killed) {
@@ -104,6 +105,19 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 		return false
 	}
 	return true
+}
+
+// repeatRequestedEnd records the kill or the exit of a restorable actor that this node owns, although its host does
+// that too. If the host is lost first, the record would wait for ever for this node to restart the actor.
+func (ad *ActorDeaths) repeatRequestedEnd(a *kernel.Actor, death *mobulav1.ErrorValue) {
+	switch {
+	case !a.IsAway() || !ad.actors.IsRestorable(a):
+	case a.Killed:
+		ad.kills.Record(a.ID, forward.KilledByProgram)
+	case death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_EXITED:
+		a.NoteExit()
+		ad.actors.RecordDeath(a, death, true)
+	}
 }
 
 // endsWithItsJob reports whether the exit of the driver, which this node has seen, ends an actor's record. That exit
