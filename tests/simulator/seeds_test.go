@@ -170,8 +170,10 @@ func TestSeeds(t *testing.T) { //nolint:paralleltest // It measures the rate of 
 	}
 	switch {
 	case *seeds < 1000:
-	case scenario.IsDurableSeed(*firstSeed): // These events are what invariant 16 is about.
-		sum.checkEvents(t, "durable answer", "durable answer after a restart", "restored checkpoint")
+	case scenario.IsDurableSeed(*firstSeed): // These events are what invariants 16 and 17 are about.
+		sum.checkEvents(t, "durable answer", "durable answer after a restart", "restored checkpoint", replacedCode,
+			failedConstructor, replacedHindered, failedSetup, failedStart, survivedEnvironment, survivedReboot,
+			survivedAffinity, survivedGroup, deletedByKill, deletedByExit, auditedState)
 	case scenario.IsBroadcastSeed(*firstSeed):
 		sum.checkEvents(t, movedReader, failedSource, reconstructedRead)
 	default:

@@ -46,6 +46,9 @@ func (g *generator) durableProgram(s *Scenario) {
 	for range 1 + g.IntN(2) {
 		g.aimAtCommit(pick(g, calls...))
 	}
+	if actor.Detached && g.chance(80) {
+		g.longLife(s, actor.ID, calls)
+	}
 	s.Faults = g.faults(s)
 	for i, f := range s.Faults {
 		if f.Kind == Cut || f.Kind == CutOneWay { // Behind an endless cut, a call would use all its retries one by one.
