@@ -39,7 +39,7 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 		return when(kind == mobulav1.ErrorKind_ERROR_KIND_UNAVAILABLE && h.disturbed(reader, x.at, h.clock.Now()),
 			"there is no majority")
 	}
-	if kind == mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED && x.op.Raises {
+	if kind == mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED && x.op.Raises || isFinalError(h, x, kind) {
 		return "the task has raised it"
 	}
 	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled &&
@@ -445,7 +445,8 @@ func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 				return p.separates(x.owner(), host) && p.isReset()
 			})
 		}
-		if interruptions > x.op.Retries && slices.Contains(interruptedKinds, kind) {
+		if interruptions > 0 && interruptions+count(x.runs, (*run).hasRaised) > x.op.Retries &&
+			slices.Contains(interruptedKinds, kind) {
 			return "the call has no retries left"
 		}
 		if interruptions > 0 && x.stopped != 0 && slices.Contains(interruptedKinds, kind) {

@@ -71,13 +71,13 @@ func (h *history) checkIncarnation(r *run) {
 // isStopping reports whether the incarnation's process has got SIGKILL, so that it runs no more code.
 func (in *incarnation) isStopping() bool { return in.process.killed }
 
-// checkOrder checks the first start of a call in an incarnation. A call whose result is being reconstructed has had its
-// turn. A get-if-exists stands for no actor until it is answered, so its calls keep their order only among themselves
-// until then.
+// checkOrder checks the first start of a call in an incarnation. A call whose result is being reconstructed or whose
+// error is retried has had its turn. A get-if-exists stands for no actor until it is answered, so its calls keep their
+// order only among themselves until then.
 func (h *history) checkOrder(r *run) {
 	x, in := r.work, r.incarnation
 	if slices.Contains(in.started, x) || slices.ContainsFunc(x.runs, func(earlier *run) bool {
-		return earlier.finished != 0 && x.op.Stored
+		return earlier.finished != 0 && x.op.Stored || earlier.hasRaised()
 	}) {
 		return
 	}
@@ -96,7 +96,7 @@ func (h *history) checkStop(in *incarnation) {
 	if in.isReplacement() || p.end == crashed || p.end == withNode || p.node.isDown() || !h.mustRun(x) || !h.isHeld(x) {
 		return
 	}
-	if !x.recorded && mayBeUnrecorded(h, x) || givesWay(h, in) {
+	if !x.recorded && mayBeUnrecorded(h, x) || undoesAttempt(in) || givesWay(h, in) {
 		return
 	}
 	// The actors of an unreachable cycle stop one after the other, and so do those that they hold.

@@ -80,6 +80,9 @@ func checkAnswer(h *history, x *work, position uint32) {
 		h.report(answeredCallIsLost, x.actor, "%v is answered with position %d, and the state is %v", x, position,
 			l.latest.applied)
 	}
+	if last := x.runs[len(x.runs)-1]; x.runs[0].hasRaised() && !last.hasRaised() {
+		h.counts[answerAfterError]++
+	}
 	if h.counts["durable answer"]++; x.runs[len(x.runs)-1].incarnation != l.latest {
 		h.counts["durable answer after a restart"]++
 	}

@@ -64,6 +64,9 @@ func (s *script) templateOf(x *work) *mobulav1.Template {
 	if op.Kind == scenario.Call {
 		m.Kind, m.Name, m.Class, o.MaxTaskRetries = mobulav1.TemplateKind_TEMPLATE_KIND_METHOD,
 			actorMethod, actorClass, retries
+		if op.Failures > 0 {
+			o.RetryExceptions, o.RetryDelayNs = true, new(int64(op.Duration))
+		}
 		return m
 	}
 	if o.NumCpus, o.SchedulingStrategy = new(int64(0)), s.strategyOf(x); x.group != nil {

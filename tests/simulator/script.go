@@ -47,11 +47,13 @@ func (s *script) runAttempt() []byte {
 			&mobulav1.Yield{Handle: s.attempt.GetHandle(), Index: uint32(items + 1), Value: value})
 		s.sleep(op.Duration)
 	}
+	var result []byte
 	if op.Kind == scenario.Call && x.actor.op.Durable {
-		return s.pack(x, s.applyDurably(), op.Returns, op.Stored)
+		result = s.pack(x, s.applyDurably(), op.Returns, op.Stored)
+	} else {
+		result = s.pack(x, uint32(items), op.Returns, op.Stored && op.Items == 0 && !s.cancelled)
 	}
-	result := s.pack(x, uint32(items), op.Returns, op.Stored && op.Items == 0 && !s.cancelled)
-	if !op.Raises {
+	if !s.raises() {
 		return result
 	}
 	part := &mobulav1.Value{Refs: decode[mobulav1.Value](result).GetRefs()}
@@ -208,7 +210,9 @@ func (s *script) fetch(x *work, oid id.Object) (item uint32, ok bool) {
 	}
 	switch {
 	case isError(o.value):
-		s.history.checkError(x, s.run, errorvalue.Decode(o.value))
+		e := errorvalue.Decode(o.value)
+		s.history.checkError(x, s.run, e)
+		checkFinalError(s.history, x, e.GetKind())
 		return 0, false
 	case x.op.Items > 0 && oid.Index() == 0: // The node may have made this value itself.
 	default:

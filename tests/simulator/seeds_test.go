@@ -173,7 +173,7 @@ func TestSeeds(t *testing.T) { //nolint:paralleltest // It measures the rate of 
 	case scenario.IsDurableSeed(*firstSeed): // These events are what invariants 16 and 17 are about.
 		sum.checkEvents(t, "durable answer", "durable answer after a restart", "restored checkpoint", replacedCode,
 			failedConstructor, replacedHindered, failedSetup, failedStart, survivedEnvironment, survivedReboot,
-			survivedAffinity, survivedGroup, deletedByKill, deletedByExit, auditedState)
+			survivedAffinity, survivedGroup, deletedByKill, deletedByExit, auditedState, answerAfterError, finalError)
 	case scenario.IsBroadcastSeed(*firstSeed):
 		sum.checkEvents(t, movedReader, failedSource, reconstructedRead)
 	default:

@@ -161,7 +161,7 @@ func (wk *worker) actor(aid id.Actor) *incarnation {
 
 // reply sends the outcome of an attempt.
 func (wk *worker) reply(a *attempt, result []byte) {
-	m := &mobulav1.Done{Handle: a.GetHandle(), Results: [][]byte{result}, RunNs: 1, Failed: a.run.code.op.Raises}
+	m := &mobulav1.Done{Handle: a.GetHandle(), Results: [][]byte{result}, RunNs: 1, Failed: a.run.raises()}
 	if a.run.cancelled {
 		m.Failed, m.Results[0] = true, errorvalue.Encode(&mobulav1.ErrorValue{
 			Kind:      mobulav1.ErrorKind_ERROR_KIND_CANCELLED,

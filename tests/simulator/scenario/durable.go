@@ -55,6 +55,18 @@ func (g *generator) durableProgram(s *Scenario) {
 			s.Faults[i].Duration = min(f.Duration, 3*Lease)
 		}
 	}
+	if g.chance(30) {
+		g.retriedErrors(s)
+	}
+}
+
+// retriedErrors makes some calls fail with errors that are retried. Some of these calls have too few retries.
+func (g *generator) retriedErrors(s *Scenario) {
+	for o := range s.Ops() {
+		if o.Kind == Call && !o.Exits && g.chance(15) {
+			o.Failures, o.Duration = pick(g, 1, 1, 3), pick(g, 0, 10*time.Millisecond, time.Second)
+		}
+	}
 }
 
 // durableCalls returns a script that sends some rounds of calls, and reads their results. Unless triggers is nil, it

@@ -84,6 +84,7 @@ func (o *Op) String() string {
 	add(o.Durable, "durable")
 	add(o.LargeState, "large-state")
 	add(o.Replace, "replace")
+	add(o.Failures > 0, "failures=%d", o.Failures)
 	add(o.Exits, "exits")
 	add(o.Environment != "", "environment=%s", o.Environment)
 	add(o.Group != 0, "group=%v", o.Group)

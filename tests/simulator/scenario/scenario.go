@@ -152,6 +152,9 @@ type Op struct {
 	// Replace gives an actor that option, and makes the script wait for the outcome. Its target only delays it until
 	// the script has found the actor.
 	Replace bool
+	// Failures is how many runs of a durable call raise an error after they have changed the state. The call then has
+	// the option retry_errors, and Duration is its retry_delay.
+	Failures int
 	// Exits makes a call ask for the exit of its actor.
 	Exits       bool
 	Environment Environment
