@@ -121,6 +121,9 @@ func (al *ActorLocator) answer(aid id.Actor) (*mobulav1.ActorLocation, *mobulav1
 	return m, nil
 }
 
+// tryAgain asks this node to restart an actor that all nodes have declined.
+func (al *ActorLocator) tryAgain(aid id.Actor) { al.waiting.TryAgain(aid) }
+
 // peerAddressOf names the peer of a link for another node.
 func peerAddressOf(l *kernel.Link) *mobulav1.PeerAddress {
 	return &mobulav1.PeerAddress{NodeId: l.Node[:], Address: l.Address}

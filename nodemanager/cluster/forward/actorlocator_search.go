@@ -132,7 +132,7 @@ func (s *actorSearch) follow(ctx context.Context, r *searchRound, c clue) (locat
 		} else if offered := c.record.GetOfferedTo(); offered != nil {
 			s.askNode(ctx, r, offered.GetNodeId(), nil) // That node then restarts this actor first.
 		} else if errorreason.WillRestart(c.record) {
-			s.Loop.Locked(func() { s.locator.waiting.TryAgain(s.actor) })
+			s.Loop.Locked(func() { s.locator.tryAgain(s.actor) })
 		}
 		return located{}, false
 	}

@@ -119,7 +119,8 @@ func (ra *RemoteActors) OnActorGone(s *kernel.Session, m *mobulav1.ActorGone) er
 		a.SetIncarnation(m.GetIncarnation())
 	}
 	if hosts && m.GetDeath() != nil { // The death of an actor that starts arrives as the outcome of its constructor.
-		ra.actors.EndAsHostSays(a, m.GetDeath())
+		a.LeaveDeathToPeer()
+		ra.actors.End(a, m.GetDeath(), false)
 	}
 	return nil
 }

@@ -107,15 +107,16 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 	return true
 }
 
-// repeatRequestedEnd records the kill or the exit of a restorable actor that this node owns, although its host does
-// that too. If the host is lost first, the record would wait for ever for this node to restart the actor.
+// repeatRequestedEnd records the kill or the exit of a restartable actor that this node owns, although its host does
+// that too. If the host is lost first, the record would wait for ever for this node to restart the actor, and would
+// keep its name and its state.
 func (ad *ActorDeaths) repeatRequestedEnd(a *kernel.Actor, death *mobulav1.ErrorValue) {
 	switch {
-	case !a.IsAway() || !ad.actors.IsRestorable(a):
+	case !a.IsAway() || !a.Movable() || a.Name == "" && !a.Detached():
 	case a.Killed:
 		ad.kills.Record(a.ID, forward.KilledByProgram)
 	case death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_EXITED:
-		a.NoteExit()
+		a.NoteEndRequested()
 		ad.actors.RecordDeath(a, death, true)
 	}
 }

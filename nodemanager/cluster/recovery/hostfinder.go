@@ -169,7 +169,8 @@ func (hf *HostFinder) onAnswer(x *hostSearch, l *kernel.Link, r *mobulav1.Reply)
 		}
 	case state == mobulav1.ActorLocation_STATE_DEAD:
 		a.SetIncarnation(max(a.Incarnation(), r.GetLocation().GetIncarnation()))
-		hf.actors.EndAsHostSays(a, r.GetError())
+		a.LeaveDeathToPeer()
+		hf.actors.End(a, r.GetError(), false)
 	case state == mobulav1.ActorLocation_STATE_STOPPED:
 		x.absent = true
 	}

@@ -3,7 +3,6 @@ package execution
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 )
 
 // IsRestorable reports whether an actor must survive the loss of its owner's node and of its own node.
@@ -102,19 +101,6 @@ func (at *ActorTable) RecordDeath(a *kernel.Actor, cause *mobulav1.ErrorValue, f
 	}
 	// This record must not be dropped: it frees a name, or ends an actor that outlives its job.
 	at.recorder.Record(c, nil)
-}
-
-// EndAsHostSays ends an actor whose host has reported its death. The host records that, but may be lost first. The
-// control plane would then wait for this node to restart the actor, so this node records a requested end too.
-func (at *ActorTable) EndAsHostSays(a *kernel.Actor, death *mobulav1.ErrorValue) {
-	if reason := death.GetReason(); a.Movable() && a.IsRecorded() && a.State() != lifecycle.Dead &&
-		(reason == mobulav1.ErrorReason_ERROR_REASON_ACTOR_EXITED ||
-			reason == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED) {
-		a.NoteEndRequested()
-		at.RecordDeath(a, death, true)
-	}
-	a.LeaveDeathToPeer()
-	at.End(a, death, false)
 }
 
 // note sends a record of an actor that only listings need. The control plane would keep it long after a transient job.
