@@ -133,10 +133,14 @@ func (c *runningCall) isRetried(m *mobulav1.Done, now int64) bool {
 // answer returns what a retry of the call gets, or nil if a retry must run. The answer lacks results that cannot be
 // kept.
 func (c *runningCall) answer(m *mobulav1.Done, results []kernel.ParsedValue) *mobulav1.AnsweredCall {
-	if c.origin == nil || m.GetExitActor() {
+	if c.origin == nil {
 		return nil
 	}
 	answer := &mobulav1.AnsweredCall{TaskId: c.task[:], SubmittedUnixNs: c.origin.GetSubmittedUnixNs()}
+	if m.GetExitActor() { // A retry comes only if this node is lost before the exit is recorded.
+		answer.Results, answer.Failed = [][]byte{errorvalue.Encode(exitLostError(c.incarnation.actor))}, true
+		return answer
+	}
 	size := 0
 	for i := range results {
 		v := &results[i].Message

@@ -61,6 +61,17 @@ func unkeptError(a *kernel.Actor) *mobulav1.ErrorValue {
 	})
 }
 
+// exitLostError is the error of a retry whose earlier attempt has changed the state, and has asked for an exit.
+func exitLostError(a *kernel.Actor) *mobulav1.ErrorValue {
+	return a.Identity().Identify(&mobulav1.ErrorValue{
+		Kind:      mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE,
+		Execution: mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED,
+		Message: fmt.Sprintf("the call has changed the state of actor %s, "+
+			"but the actor was lost before its exit was recorded, and has restarted", a),
+		Hint: "read the actor's state, and ask it to exit again",
+	})
+}
+
 // streamError is the error of a stream on an actor with durable calls.
 func streamError(t *kernel.Task) *mobulav1.ErrorValue {
 	return &mobulav1.ErrorValue{
