@@ -86,6 +86,9 @@ func requestCases() map[string]requestCase {
 			kernel.MustEncode(&mobulav1.SummarizeHolds{Path: [][]byte{x}}), requestCase{refusal: unavailable})
 		add("copy_checkpoint", name+" actor", kernel.MustEncode(&mobulav1.CopyCheckpoint{ActorId: x, Size: 1 << 40}),
 			requestCase{refusal: unavailable})
+		add("check_callers", name+" place", kernel.MustEncode(&mobulav1.CheckCallers{
+			Callers: []*mobulav1.CallOrigin{{Caller: 7, Place: &mobulav1.CallerPlace{NodeId: x, JobId: x}}, {}},
+		}), requestCase{})
 		add("copy_program", name+" digest", kernel.MustEncode(&mobulav1.CopyProgram{Digest: x}),
 			requestCase{refusal: unavailable})
 		add("take_over", name+" job", kernel.MustEncode(&mobulav1.TakeOver{
