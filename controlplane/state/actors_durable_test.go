@@ -67,7 +67,8 @@ func TestARequestDeletesADurableState(t *testing.T) {
 			for _, c := range commands {
 				r.ok(c)
 			}
-			if r.wantState(claimed, ""); r.actor(claimed).GetWaiting() || r.s.keys.len() > 0 || r.name("account") != nil {
+			r.wantState(claimed, "")
+			if r.actor(claimed).GetWaiting() || r.s.keys.len() > 0 || r.name("account") != nil {
 				t.Errorf("the actor %v waits, or keeps its spec or its name", r.actor(claimed))
 			}
 		})

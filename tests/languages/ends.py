@@ -1,4 +1,4 @@
-"""Ends a detached durable actor of each language in every way; see ends_test.go. Only a request may delete its state."""
+"""Ends a detached durable actor of each language in every way; see ends_test.go."""
 
 import contextlib
 import json
