@@ -94,8 +94,8 @@ func Recover(dir string, dryRun bool) (report *replica.Recovery, err error) {
 	return report, err
 }
 
-// IncompleteSuffix is appended to the path of a backup that lacks a file of a durable actor, so that it never replaces a
-// complete backup.
+// IncompleteSuffix is appended to the path of a backup that lacks a file of a durable actor, so that it never replaces
+// a complete backup.
 const IncompleteSuffix = ".incomplete"
 
 // Backup writes the control plane's data and the files of its actors to a file, replacing an existing one. The file

@@ -22,7 +22,7 @@ func durableStatesOf(s *State) durableStates { return durableStates{s} }
 // guards reports whether an actor, which may be nil, has such a state.
 func (ds durableStates) guards(a *mobulav1.ActorRecord) bool {
 	s := ds.state
-	if !s.since(10) || !a.GetDetached() || !a.GetDurable() || a.GetMaxRestarts() >= 0 && !isTrying(a) {
+	if !s.knowsLastingStates() || !a.GetDetached() || !a.GetDurable() || a.GetMaxRestarts() >= 0 && !isTrying(a) {
 		return false
 	}
 	checkpoint, _ := s.checkpoints.get(string(a.GetActorId()))

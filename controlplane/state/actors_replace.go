@@ -63,7 +63,7 @@ func (rp replacements) apply(c *mobulav1.ReplaceActor) *mobulav1.CommandResult {
 		}
 		return about(ok(), rp.wait(a, "its code is being replaced"))
 	}
-	if waiting, _ := s.actors.get(string(c.GetActorId())); waiting.GetWaiting() && s.since(10) &&
+	if waiting, _ := s.actors.get(string(c.GetActorId())); waiting.GetWaiting() && s.knowsLastingStates() &&
 		c.GetKind() == mobulav1.ReplaceActor_KIND_REQUEST {
 		return rp.request(waiting, c)
 	}

@@ -47,7 +47,7 @@ func (ct checkpointTable) commit(c *mobulav1.CommitCheckpoint) *mobulav1.Command
 	}
 	old, _ := s.checkpoints.get(string(c.GetActorId()))
 	next := afterCommit(old, c, actor.GetJobId())
-	if next.StateUnixNs = old.GetStateUnixNs(); s.since(10) && isNewState(old.GetState(), c.GetState()) {
+	if next.StateUnixNs = old.GetStateUnixNs(); s.knowsLastingStates() && isNewState(old.GetState(), c.GetState()) {
 		next.StateUnixNs = s.now
 	}
 	if refused := ct.check(old, next, c); refused != nil {
@@ -60,7 +60,7 @@ func (ct checkpointTable) commit(c *mobulav1.CommitCheckpoint) *mobulav1.Command
 
 // withUse adds to a result how full the table is.
 func (ct checkpointTable) withUse(r *mobulav1.CommandResult) *mobulav1.CommandResult {
-	if ct.state.since(10) {
+	if ct.state.knowsLastingStates() {
 		r.CheckpointTablePercent = uint32(ct.state.checkpointBytes * 100 / MaxCheckpointBytes)
 	}
 	return r
@@ -78,7 +78,7 @@ func isNewState(old, next *mobulav1.CheckpointState) bool {
 // is committed together with an answer.
 func (ct checkpointTable) room(old *mobulav1.CheckpointRecord, c *mobulav1.CommitCheckpoint) uint64 {
 	switch next := c.GetState(); {
-	case !ct.state.since(10):
+	case !ct.state.knowsLastingStates():
 		return MaxCheckpointBytes
 	case next == nil && len(c.GetCallers()) == 0:
 		return math.MaxUint64 // The limit on actors bounds these records.

@@ -296,5 +296,5 @@ func refuse(code mobulav1.ResultCode, format string, args ...any) *mobulav1.Comm
 	return &mobulav1.CommandResult{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// since reports whether the entry that is being applied has the rules of a version, or later ones.
-func (s *State) since(version uint32) bool { return s.version == 0 || s.version >= version }
+// knowsLastingStates reports whether the entry has the rules of version 10, which keep and describe actors' states.
+func (s *State) knowsLastingStates() bool { return s.version == 0 || s.version >= 10 }

@@ -135,7 +135,7 @@ func (rf *RestorableFiles) storeProgram(ctx context.Context, j *kernel.Job) erro
 	if !rf.artifacts.RenewKeptProgram(digest) {
 		src, err := rf.jobs.ExecutableSource(j.ID, artifact.ProgramKey{})
 		if err != nil {
-			return nil //nolint:nilerr // The job has ended meanwhile.
+			return nil // The job has ended meanwhile.
 		}
 		defer src.Close()
 		if err := rf.artifacts.KeepProgram(digest, io.NewSectionReader(src.File, src.Offset, src.Size)); err != nil {

@@ -203,7 +203,9 @@ const (
 	// RayNodeIDLabel is Ray's name for NodeIDLabel.
 	RayNodeIDLabel = "ray.io/node-id"
 	// RoleLabel is a label of every node of a cluster. Its value is ServerRole if the node runs the control plane.
-	RoleLabel, ServerRole = "mobula.dev/role", "head"
+	RoleLabel = "mobula.dev/role"
+	// ServerRole is the value of that label on a server.
+	ServerRole = "head"
 )
 
 // IsServer reports whether the node is in a cluster, and runs its control plane.

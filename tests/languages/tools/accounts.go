@@ -21,7 +21,8 @@ type Account struct {
 // NewAccount returns an empty account.
 func NewAccount(faults string) (*Account, error) {
 	a := &Account{faults: faults}
-	return a, a.check("constructor")
+	err := a.check("constructor")
+	return a, err
 }
 
 func (a *Account) check(step string) error {
@@ -43,7 +44,7 @@ func (*Account) Pid() int { return os.Getpid() }
 // Quit changes the balance, and ends the process as a library might.
 func (a *Account) Quit(status int) {
 	a.balance = -1
-	os.Exit(status)
+	os.Exit(status) //nolint:forbidigo // That is the fault under test.
 }
 
 // Leave ends the actor.
@@ -52,7 +53,7 @@ func (*Account) Leave(ctx context.Context) { mobula.ExitActor(ctx) }
 // Checkpoint returns the balance.
 //
 //mobula:local
-func (a *Account) Checkpoint(context.Context) ([]byte, error) {
+func (a *Account) Checkpoint(context.Context) ([]byte, error) { //nolint:unparam // The signature is fixed.
 	return strconv.AppendInt(nil, int64(a.balance), 10), nil
 }
 
