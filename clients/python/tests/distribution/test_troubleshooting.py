@@ -10,6 +10,7 @@ import importlib
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -26,7 +27,7 @@ from support.nodes import Node, Nodes, loopback_host, nodes
 
 import mobula
 from mobula.util import placement_group
-from mobula.util.scheduling_strategies import PlacementGroupSchedulingStrategy
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
 
 ROOT = Path(__file__).resolve().parents[4]
 PAGE = ROOT / "docs" / "troubleshooting.md"
@@ -113,6 +114,17 @@ def hold_the_only_cpu(setting: Setting, words: str) -> None:
 def pass_an_unfinished_result(setting: Setting, words: str) -> None:
     unfinished = mobula.remote(num_gpus=1)(lambda: None).remote()
     setting.explain(mobula.remote(lambda _: None).remote(unfinished), words)
+
+
+@symptom("waits for the transfer")
+def read_a_value_of_a_stopped_node(setting: Setting, words: str) -> None:
+    member = setting.group.start("member", *setting.head.join_arguments(), "--resource=far=1")
+    value = mobula.remote(resources={"far": 1})(lambda: bytes(8 << 20)).remote()
+    mobula.wait([value], fetch_local=False)
+    member.process.send_signal(signal.SIGSTOP)
+    here = NodeAffinitySchedulingStrategy(setting.head.id, soft=False)
+    setting.explain(mobula.remote(scheduling_strategy=here)(lambda _: None).remote(value), words)
+    member.process.send_signal(signal.SIGCONT)
 
 
 @symptom("placement group")
