@@ -93,16 +93,13 @@ func newComponents(core service.Components, clients service.ClientRoutes) *Compo
 	return c
 }
 
-// open prepares the connections to peers, and the store's session for the values that come from elsewhere.
+// open prepares the connections to peers, and the store's session for transfers and for the files of checkpoints.
 func (c *Components) open() error {
 	c.channels = c.Peers.Links.OpenPool(c.Peers.Server.ServeChannel)
 	if c.Config.Network != nil {
 		c.Sched.SetSpillback(true)
 	}
-	if kernel.KeepsDetached(c.Shared) {
-		return c.Remote.Locations.Open()
-	}
-	return nil
+	return c.Remote.Locations.Open()
 }
 
 // Membership returns what the node offers to the sender of its heartbeats.

@@ -62,7 +62,8 @@ func (u linkUpstream) Send(m *mobulav1.Location) {
 	u.loop.Send(u.link.Session, mobulav1.FrameKind_FRAME_KIND_LOCATION, m)
 }
 
-// Open prepares the node to pull values from other nodes, and to load the code of restorable actors.
+// Open prepares the node to pull values from other nodes, to load the code of restorable actors, and to read and write
+// large checkpoints.
 func (lc *Locations) Open() error { return lc.puller.Open(lc.Loop, lc.Store, lc.Log) }
 
 // Close frees the segments that hold pulled values. It is called without the lock, after all pulls have ended.
