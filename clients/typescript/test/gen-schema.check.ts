@@ -1,7 +1,11 @@
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
+import { type ChildProcess, spawnSync } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { once } from "node:events";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
+
+import { loadCompiler } from "../src/gen-schema/compiler.js";
 
 const folder = "test/schemas";
 
@@ -50,4 +54,21 @@ test("mistakes on the command line are reported", () => {
   const { code, err } = run("-o", "missing/x.json", `${folder}/tools.ts`);
   assert.equal(code, 3);
   assert.match(err, /cannot be written/);
+});
+
+test("the compiler's process cannot print anything when it is closed", async () => {
+  const children: ChildProcess[] = [];
+  const record = (message: unknown) => children.push((message as { process: ChildProcess }).process);
+  subscribe("child_process", record);
+  const compiler = await loadCompiler();
+  unsubscribe("child_process", record);
+  const [child] = children;
+  assert.ok(typeof compiler !== "string" && child);
+  // A stopped process cannot notice the end of its input before the signal arrives.
+  const pid = child.pid as number;
+  process.kill(pid, "SIGSTOP");
+  compiler.close();
+  process.kill(pid, "SIGCONT");
+  child.ref();
+  assert.deepEqual(await once(child, "exit"), [null, "SIGKILL"]);
 });

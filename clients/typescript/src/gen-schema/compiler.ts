@@ -1,3 +1,6 @@
+import type { ChildProcess } from "node:child_process";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+
 import type { API, Project } from "typescript/unstable/sync";
 
 import { type ClassicApi, classicCompiler } from "./classic.js";
@@ -28,8 +31,25 @@ export async function loadCompiler(): Promise<Compiler | string> {
   return `mobula-gen reads types with the package typescript, version 5 to 7, ${found}: npm install --save-dev typescript@7`;
 }
 
+/**
+ * Starts the compiler's process, and makes the API end it with SIGKILL.
+ * That process shares our standard error, and sometimes prints "context canceled" after the usual SIGTERM.
+ */
+function startApi(ts: typeof import("typescript/unstable/sync")): API {
+  function endSilently(message: unknown): void {
+    const child = (message as { process: ChildProcess }).process;
+    child.kill = child.kill.bind(child, "SIGKILL");
+  }
+  subscribe("child_process", endSilently);
+  try {
+    return new ts.API({ cwd: process.cwd() });
+  } finally {
+    unsubscribe("child_process", endSilently);
+  }
+}
+
 function nativeCompiler(ts: typeof import("typescript/unstable/sync")): Compiler {
-  const api = new ts.API({ cwd: process.cwd() });
+  const api = startApi(ts);
   function open(path: string): Project | undefined {
     const opened = { openFiles: [path] };
     const snapshot =
