@@ -233,10 +233,16 @@ func (gd *GroupDirectory) host(p *kernel.Group, record *mobulav1.GroupRecord) {
 	if gd.groups.Unreserve(p); h == nil {
 		return
 	}
-	gd.groups.ReserveFor(p, h.GetBundles(), min(h.GetWaitNs(), bundleplan.WaitMaxNs), func(refusal string) {
+	reply := func(refusal string) {
 		answer := &mobulav1.GroupAnswer{GroupId: p.ID[:], Node: gd.NodeRef(), Since: h.GetSince(), Refusal: refusal}
 		gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_AnswerGroup{AnswerGroup: answer}}, nil)
-	})
+	}
+	// The control plane may still choose this node until its next heartbeat.
+	if !gd.jobs.AcceptsJobs() {
+		reply("it is being drained")
+		return
+	}
+	gd.groups.ReserveFor(p, h.GetBundles(), min(h.GetWaitNs(), bundleplan.WaitMaxNs), reply)
 }
 
 // adopt makes this node the manager of a group.

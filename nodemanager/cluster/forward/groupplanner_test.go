@@ -85,6 +85,24 @@ func TestAHostKeepsItsReservationWhileTheRecordRepeatsTheRequest(t *testing.T) {
 	})
 }
 
+// The control plane may choose a node until the first heartbeat after its drain has begun.
+func TestADrainingHostRefusesNewBundles(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		manager, host := nodetest.OpenTwo(t)
+		host.Driver() // Its job keeps the node in the cluster.
+		host.Locked(func(n *nodetest.Node) { n.Drainer.Begin("a test") })
+		if _, e := manager.Driver().Group(1, strictSpread, 1, 1); e != nil {
+			t.Fatal(e)
+		}
+		synctest.Wait()
+		answers := host.Control.Sent(func(c *mobulav1.Command) bool { return c.GetAnswerGroup() != nil })
+		if len(answers) == 0 || answers[0].GetAnswerGroup().GetRefusal() != "it is being drained" {
+			t.Errorf("the answers of the draining node are %v", answers)
+		}
+	})
+}
+
 func TestAGroupIsPlacedAgainIfAHostDoesNotAnswer(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
