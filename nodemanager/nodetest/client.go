@@ -17,6 +17,8 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/system/workerpool"
 	"github.com/mobula-dev/mobula/tests/framework/wait"
 )
@@ -40,6 +42,11 @@ type Peer struct {
 	Credit  *mobulav1.Credit              // the last that came
 	ignored []mobulav1.FrameKind          // the frames that Next passes over
 	Process *Proc                         // a worker's
+}
+
+// SessionAt returns the node's record of the peer's session. The caller holds the node's lock.
+func (p *Peer) SessionAt(n *Node) *kernel.Session {
+	return n.Loop.Session(ownership.Session(p.Welcome.GetSessionId()))
 }
 
 // FrameKind is the kind of frame that carries the message: they have the same name.

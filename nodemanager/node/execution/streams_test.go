@@ -281,7 +281,7 @@ func TestAFinishedStreamUnblocksTheOtherStreamsOfItsWorker(t *testing.T) {
 		w, d, wk, other, made := nodetest.Crossing(t)
 		m, theirs := d.Template(nodetest.AMethod, nodetest.Streaming),
 			other.Template(nodetest.AMethod, nodetest.Streaming)
-		w.Locked(func(n *nodetest.Node) { n.Loop.Session(1).Job.MaxBytes = 128 << 10 })
+		w.Locked(func(n *nodetest.Node) { d.SessionAt(n).Job.MaxBytes = 128 << 10 })
 		a := d.Submit(m, nodetest.On(made))
 		ea := wk.Executes(a)
 		b := other.Submit(theirs, nodetest.On(made))
@@ -361,7 +361,7 @@ func TestAStreamContinuesAfterItsReaderExits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w, _, wk, other, made := nodetest.Crossing(t)
-		w.Locked(func(n *nodetest.Node) { n.Loop.Session(3).Job.MaxBytes = 128 << 10 })
+		w.Locked(func(n *nodetest.Node) { other.SessionAt(n).Job.MaxBytes = 128 << 10 })
 		c := other.Submit(other.Template(nodetest.AMethod, nodetest.Streaming), nodetest.On(made))
 		e := wk.Executes(c)
 		next := wk.Flood(other, c, e, 1)

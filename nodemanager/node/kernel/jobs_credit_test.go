@@ -127,7 +127,7 @@ func TestASubmissionBeyondTheCreditEndsTheSession(t *testing.T) {
 				d := w.Driver()
 				d.Put(nodetest.Value("fills the budget"))
 				d.Silence()
-				w.Locked(func(n *nodetest.Node) { overdraw(n.Loop.Session(1)) })
+				w.Locked(func(n *nodetest.Node) { overdraw(d.SessionAt(n)) })
 				d.Put(nodetest.Value("too much"))
 				d.CutOff()
 				w.Quiescent()
@@ -195,13 +195,13 @@ func TestWorkersHaveABoundedReserveAboveTheBudget(t *testing.T) {
 			t.Fatalf("the driver has credit %v, and the worker %v", d.Credit, wk.Credit)
 		}
 		const others = 2 << 20 // With the queued calls, this fills the reserve before the worker needs credit again.
-		w.Locked(func(n *nodetest.Node) { n.Loop.Session(1).Job.Charge(others) })
+		w.Locked(func(n *nodetest.Node) { d.SessionAt(n).Job.Charge(others) })
 		queue(wk, wk.Template(nodetest.AFunction))
 		wk.Silence()
 		if wk.Credit.GetBytes() != granted {
 			t.Fatalf("credit beyond the reserve: %v", wk.Credit)
 		}
-		w.Locked(func(n *nodetest.Node) { n.Loop.Session(1).Job.Refund(others) })
+		w.Locked(func(n *nodetest.Node) { d.SessionAt(n).Job.Refund(others) })
 		for _, c := range queued {
 			d.Cancel(c, false)
 			d.Failure(c, mobulav1.ErrorKind_ERROR_KIND_CANCELLED)

@@ -200,9 +200,9 @@ func TestOnlyASenderThatOutrunsTheStoreIsThrottled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := openOverflowing(t)
-		w.Driver()
+		d := w.Driver()
 		w.Locked(func(n *nodetest.Node) {
-			j := n.Loop.Session(1).Job
+			j := d.SessionAt(n).Job
 			for size, want := range map[int]bool{60 << 10: false, 70 << 10: true} {
 				v := &ownership.Value{Encoded: make([]byte, size), Size: uint64(size)}
 				objects.AddInline(n.Overflow, j, v)
