@@ -56,7 +56,7 @@ test("mistakes on the command line are reported", () => {
   assert.match(err, /cannot be written/);
 });
 
-test("the compiler's process cannot print anything when it is closed", async () => {
+test("the compiler's process is ended with SIGKILL, which it cannot report", async () => {
   const children: ChildProcess[] = [];
   const record = (message: unknown) => children.push((message as { process: ChildProcess }).process);
   subscribe("child_process", record);
