@@ -27,6 +27,7 @@ from mobula.data._engine.task import RESIZE, Step
 from mobula.data._grouped import GroupedData
 from mobula.data._iterator import DataIterator, shares
 from mobula.data._splitting import is_test_row, proportional_bounds, stratified
+from mobula.data._provenance import Provenance
 from mobula.data._table_writing import TableWriting
 from mobula.data.expressions import Expr, parse
 
@@ -51,6 +52,7 @@ class Dataset(TableWriting):
         return derived
 
     def _keep(self, plan: Stored) -> MaterializedDataset:
+        plan.provenance = Provenance.of(self._plan, self._stats)
         kept = MaterializedDataset(plan, self.context)
         kept._stats = self._stats
         kept._name = self.name

@@ -9,4 +9,8 @@ class RecomputationError(RuntimeError):
 
 
 class TooManyErroredRowsError(RuntimeError):
-    """More rows have failed than ``DataContext.max_errored_rows`` allows."""
+    """More rows have failed than ``DataContext.max_errored_rows`` allows, or an overwrite has no rows left."""
+
+
+class MissingColumnError(ValueError):
+    """The program names a column that the rows lack. This is never taken for a bad row."""

@@ -83,7 +83,7 @@ class TableWriting(Writing):
         keys = upsert_keys(table, further.get("join_cols"), is_case_sensitive) if chosen == SaveMode.UPSERT else ()
         change = Change(chosen, further.get("branch") or "main", snapshot_properties or {}, removal, keys)
         transaction = IcebergTransaction(table, change, lambda work: self._collect(Rewrite(work, compute)))
-        self._write_table(TableSink("Iceberg", transaction), options)
+        self._write_table(TableSink("Iceberg", chosen, transaction), options)
 
     @ray_keywords(refused={"catalog": None})
     def write_delta(
@@ -128,7 +128,7 @@ class TableWriting(Writing):
             schema_mode == "merge",
             {"name": name, "description": description},
         )
-        self._write_table(TableSink("Delta", transaction), options)
+        self._write_table(TableSink("Delta", chosen, transaction), options)
 
     @ray_keywords(refused={"table_id": None, "namespace_impl": None, "namespace_properties": None})
     def write_lance(
@@ -171,7 +171,7 @@ class TableWriting(Writing):
             "storage_options": None if storage_options is None else dict(storage_options),
         }
         transaction = LanceTransaction(location(path), chosen, given, arguments)
-        self._write_table(TableSink("Lance", transaction, min(min_rows_per_file, max_rows_per_file)), options)
+        self._write_table(TableSink("Lance", chosen, transaction, min(min_rows_per_file, max_rows_per_file)), options)
 
 
 def _existing_iceberg_table(identifier: str, catalog_options: Mapping[str, object] | None) -> Any:

@@ -21,11 +21,13 @@ from mobula.data._errored_rows import ErrorFolder
 from mobula.data._io import encoders
 from mobula.data._io.paths import Path
 from mobula.data._io.placement import on_this_node
-from mobula.data._io.sink import FileSink, WriteOptions, one_row_per_file
+from mobula.data._io.sink import FileSink, SaveMode, WriteOptions, one_row_per_file
 from mobula.data._io.sql import Connection, SQLDatasink
+from mobula.data._io.table_formats.sink import TableSink
 from mobula.data._io.write_nodes import OrderColumns, Rewrite, WriteAfterFirstBlock
 from mobula.data._lazy import pa
 from mobula.data._progress.meter import Intake
+from mobula.data._provenance import Provenance, all_rows_failed
 from mobula.data._results import Results
 from mobula.data.datasource import Datasink, WriteResult
 
@@ -126,6 +128,9 @@ class Writing(Results):
         try:
             rows = list(formats.to_rows(self._collect(plan)))
             tasks = [row["task"] for row in rows]
+            overwrites = isinstance(datasink, FileSink | TableSink) and datasink._mode == SaveMode.OVERWRITE
+            if overwrites and not tasks and Provenance.of(plan, self._stats).has_failures:
+                raise all_rows_failed()
             if type(datasink) is FileSink and (
                 work := datasink.rewrites([(row["task"].write_returns[0], row["schemas"]) for row in rows])
             ):

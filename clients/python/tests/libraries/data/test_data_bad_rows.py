@@ -22,6 +22,7 @@ from mobula.data._engine.stream import Label
 from mobula.data._engine.task import Step, TaskContext
 from mobula.data._resume.store import Checkpoint
 from mobula.data.expressions import col, udf
+from mobula.data.preprocessors import Concatenator
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -354,3 +355,43 @@ def test_a_bad_line_is_written_once_when_its_task_dies(tmp_path):
     ds = skipping(read(override_num_blocks=1).map(die_once), tmp_path)
     ds.context.target_max_block_size = 200
     assert ids(ds.take_all()) == [n for n in range(ROWS) if n not in (3, 60, 170)] and bad_lines(tmp_path) == expected
+
+
+MISSPELLED = {
+    "filter": lambda ds: ds.filter(col("idd") > 3),
+    "text filter": lambda ds: ds.filter(expr="idd > 3"),
+    "with_column": lambda ds: ds.with_column("next", col("idd") + 1),
+    "udf": lambda ds: ds.with_column("same", udf(pa.int64())(lambda values: values)(col("idd"))),
+    "after a function": lambda ds: ds.map(lambda row: row).filter(col("idd") > 3),
+    "in groups": lambda ds: ds.groupby("id").with_column("next", col("idd") + 1),
+    "preprocessor": lambda ds: Concatenator(["idd"]).transform(ds),
+}
+
+
+@pytest.mark.parametrize("operator", MISSPELLED)
+def test_a_misspelled_column_is_no_bad_row(operator, tmp_path):
+    with pytest.raises(ValueError, match="there is no column 'idd'"):
+        MISSPELLED[operator](skipping(data.range(4), tmp_path, -1)).take_all()
+    assert errors(tmp_path) == []
+
+
+@pytest.mark.parametrize("how", ["rows", "tasks", "materialized", "checkpoint"])
+def test_an_overwrite_whose_rows_have_all_failed_changes_nothing(how, tmp_path):
+    data.range(4).write_parquet(tmp_path / "in")
+    data.range(2).write_parquet(tmp_path / "out")
+    before = sorted((tmp_path / "out").glob("*.parquet"))
+
+    def rows(bad):
+        ds = operators(failing(bad))["map"](data.read_parquet(tmp_path / "in"))
+        setattr(ds.context, "max_errored_blocks" if how == "tasks" else "max_errored_rows", -1)
+        if how == "checkpoint":
+            ds.context.checkpoint_config = {"id_column": "id", "checkpoint_path": tmp_path / f"checkpoint{len(bad)}"}
+        return ds.materialize().repartition(1).materialize() if how == "materialized" else ds
+
+    for _ in range(2 if how == "checkpoint" else 1):  # The second run finds that all rows are done.
+        with pytest.raises(data.TooManyErroredRowsError, match="no row is left"):
+            rows(range(4)).write_parquet(tmp_path / "out", mode="overwrite")
+    rows(range(5)).write_parquet(tmp_path / "out", mode="append")
+    assert sorted((tmp_path / "out").glob("*.parquet")) == before
+    rows({3}).write_parquet(tmp_path / "out", mode="overwrite")
+    assert ids(data.read_parquet(tmp_path / "out").take_all())[:3] == [0, 1, 2]

@@ -8,6 +8,7 @@ from typing import Any, TypeAlias
 
 from mobula.data._blocks import categories, columns, pandas_metadata, unify
 from mobula.data._blocks.columns import Array, Column
+from mobula.data._errors import MissingColumnError
 from mobula.data._lazy import pa
 
 Block: TypeAlias = Any
@@ -28,7 +29,7 @@ def check_columns(present: Sequence[str], wanted: Iterable[str]) -> None:
     """Raises ValueError, which lists the columns that are present, if one that is wanted is not."""
     for name in wanted:
         if name not in present:
-            raise ValueError(f"there is no column {name!r}; the columns are {list(present)}")
+            raise MissingColumnError(f"there is no column {name!r}; the columns are {list(present)}")
 
 
 def column(block: Block, name: str) -> Column:

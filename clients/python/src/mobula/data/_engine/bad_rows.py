@@ -19,7 +19,7 @@ from mobula.data._blocks.tables import Block
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.position import Layout, checksum
 from mobula.data._engine.task import Step, TaskContext
-from mobula.data._errors import TooManyErroredRowsError
+from mobula.data._errors import MissingColumnError, TooManyErroredRowsError
 
 _TEXT_MAX = 10_000
 """The maximum length of a message or a traceback. Either may quote a whole value."""
@@ -65,8 +65,8 @@ class Skipper:
         self._layouts: list[Layout] = []
 
     def failure(self, error: Exception) -> Failure:
-        """Describes an exception, or raises it again if the task is to be retried."""
-        if isinstance(error, self._retried):
+        """Describes an exception, or raises it again if the task is to be retried, or if no row is at fault."""
+        if isinstance(error, (MissingColumnError, *self._retried)):
             raise error
         described = traceback.TracebackException.from_exception(error)
         return Failure(type(error).__name__, str(described)[:_TEXT_MAX], "".join(described.format())[-_TEXT_MAX:])

@@ -6,7 +6,7 @@ import copy
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import count
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from mobula.data._blocks import tables, unify
 from mobula.data._blocks.tables import Block
@@ -17,6 +17,9 @@ from mobula.data._engine.stage import run_stage
 from mobula.data._engine.task import Step, first_rows
 from mobula.data._lazy import pa
 from mobula.data._progress.tracker import Forecast, Total, combined
+
+if TYPE_CHECKING:
+    from mobula.data._provenance import Provenance
 
 
 class Node:
@@ -154,9 +157,10 @@ def _bundles(work: Iterable[Work], rows: int) -> Iterator[list[Work]]:
 
 
 class Stored(Node):
-    """Blocks that are already stored."""
+    """Blocks that are already stored. They have a ``provenance`` if a plan has computed them."""
 
     name = "Blocks"
+    provenance: Provenance | None = None
 
     def __init__(self, stored: Sequence[Part]) -> None:
         self.stored = with_one_schema([part.counted() for part in stored])

@@ -245,6 +245,7 @@ class Run:
         for stage in self.stats.stages:
             stage.held_bytes = 0
         self.stats.errored_rows = self.bad_rows.count
+        self.stats.errored_tasks = self._errors
         self.stats.wall_s = time.monotonic() - self._began
         if self._context.enable_auto_log_stats:
             print(self.stats, file=sys.stderr)

@@ -35,6 +35,7 @@ class RunStats:
     stages: list[StageStats] = field(default_factory=list)
     wall_s: float | None = None
     errored_rows: int = 0
+    errored_tasks: int = 0
 
     def __str__(self) -> str:
         rows = [("operator", "tasks", "blocks", "rows", "output", "CPU", "holds", "held at most")]

@@ -41,6 +41,11 @@ class ResumableSink(FileSink):
         """The folder with its kind of file system."""
         return location(self._store, self._folder)
 
+    @property
+    def overwrites(self) -> bool:
+        """Whether the write deletes the other files in the folder."""
+        return self._mode == SaveMode.OVERWRITE
+
     def definition(self) -> object:
         """Returns what decides the format and the folders of the files."""
         return self._extension, self._encoder, self._partition_by, self._schema, self._stream_args, self._rows_max

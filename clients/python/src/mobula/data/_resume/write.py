@@ -25,6 +25,7 @@ from mobula.data._io.sink import FileSink, new_write_id
 from mobula.data._io.table_formats.sink import TableSink
 from mobula.data._io.write_nodes import Rewrite
 from mobula.data._lazy import np
+from mobula.data._provenance import all_rows_failed
 from mobula.data._resume import portions
 from mobula.data._resume.digest import RULES
 from mobula.data._resume.fingerprint import Fingerprint, location
@@ -329,6 +330,8 @@ class CheckpointedWrite:
         self._checkpoint.check_owner()
         if bad_files:
             self._errors.write(f"{prefix}files", map(to_line, bad_files))
+        if self._sink.overwrites and run.bad_rows.count and not self._committed_files():
+            raise all_rows_failed(". Use a new checkpoint_path, because this one has recorded the rows as done")
         self._sink.verify(self._committed_files())
 
     def _commit(self, prefix: str, done: Sequence[portions.Portion]) -> None:

@@ -45,8 +45,9 @@ def checked_mode(function: str, mode: str, allowed: Sequence[SaveMode]) -> SaveM
 class TableSink(Datasink[T], Generic[T]):
     """Runs a transaction. Its input must be a `SampleSchema` that calls `begin`."""
 
-    def __init__(self, name: str, transaction: Transaction[T], min_rows: int | None = None) -> None:
+    def __init__(self, name: str, mode: SaveMode, transaction: Transaction[T], min_rows: int | None = None) -> None:
         self._name = name
+        self._mode = mode
         self._transaction = transaction
         self._min_rows = min_rows
         self._writer: Writer[T] | None = None

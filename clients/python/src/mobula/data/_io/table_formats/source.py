@@ -13,6 +13,7 @@ from mobula.data._engine.conditions import Comparison, Condition, all_of, restri
 from mobula.data._engine.parts import Work
 from mobula.data._engine.source import Source
 from mobula.data._io.table_formats.filters import is_portable
+from mobula.data._io.table_formats.versions import TableRead
 from mobula.data._lazy import pa
 
 _GROWTH = 3
@@ -33,8 +34,10 @@ class Piece(NamedTuple):
 class TableSource(Source):
     """One version of a table. A subclass defines `_pieces`, which reads the columns of ``_schema``.
 
-    It may leave out the rows that do not meet ``_condition``.
+    It may leave out the files in which no row meets ``_condition``. The plan's own filter decides about each row.
     """
+
+    reads: Sequence[TableRead] = ()
 
     def __init__(self, schema: pa.Schema, columns: Sequence[str] | None = None) -> None:
         self._column_count = max(1, len(schema))

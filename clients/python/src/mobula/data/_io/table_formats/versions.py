@@ -1,0 +1,70 @@
+"""The versions of tables that a plan has read, and the retries of a commit that another program has preceded."""
+
+from __future__ import annotations
+
+import os
+import random
+import time
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from typing import Any, NamedTuple
+from urllib.parse import unquote
+
+COMMIT_ATTEMPTS = 20
+_PAUSE_MIN_S = 0.02
+_PAUSE_MAX_S = 2.0
+
+READ_AGAIN = (
+    "The write has changed nothing, because it would undo that change. Read the table again, and repeat the write"
+)
+
+
+class TableRead(NamedTuple):
+    """A version of a table that a reader has found.
+
+    Attributes:
+        place: the result of `place_of` for the table.
+        state: what the format needs to find out later whether the table has changed.
+        branches: the branches whose latest version this was. There are none if the program has asked for an earlier
+            version, and so knows that the table has changed since.
+        blobs: the columns that Lance stores as blobs.
+    """
+
+    place: Hashable
+    state: Any
+    branches: frozenset[str]
+    blobs: frozenset[str] = frozenset()
+
+
+def main_if(is_latest: bool) -> frozenset[str]:
+    """Returns `TableRead.branches` for a format in which Mobula writes no other branch."""
+    return frozenset(["main"] if is_latest else [])
+
+
+def place_of(kind: str, uri: str, storage_options: Mapping[str, str] | None = None) -> Hashable:
+    """Returns a value that is equal for the usual ways to name one table of a format."""
+    scheme, _, path = uri.rpartition("://")
+    if scheme in ("", "file"):
+        return kind, os.path.realpath(unquote(path) if scheme else path)
+    # Two servers may have buckets of the same name.
+    servers = {value for name, value in (storage_options or {}).items() if "endpoint" in name.lower()}
+    return kind, scheme.replace("s3a", "s3"), path.rstrip("/"), frozenset(servers)
+
+
+def states_read(reads: Iterable[TableRead], place: Hashable, branch: str = "main") -> list[Any]:
+    """Returns the states of one table that a plan has taken for the latest."""
+    return [each.state for each in reads if each.place == place and branch in each.branches]
+
+
+def attempts() -> Iterator[bool]:
+    """Yields for each attempt of a commit whether it is the last, and pauses between them."""
+    for number in range(1, COMMIT_ATTEMPTS + 1):
+        yield number == COMMIT_ATTEMPTS
+        time.sleep(random.uniform(0, min(_PAUSE_MAX_S, _PAUSE_MIN_S * 2**number)))
+
+
+def deleted_file(path: str) -> FileNotFoundError:
+    """Returns the error for a data file that has disappeared before its commit."""
+    return FileNotFoundError(
+        f"the write has changed nothing, because its new file {path} was deleted before the commit. "
+        "Do not delete a table, or clean up its recent files, while it is written"
+    )
