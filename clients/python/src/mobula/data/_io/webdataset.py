@@ -19,11 +19,13 @@ from typing import Any, Self, TypeAlias
 from mobula.data._blocks import formats
 from mobula.data._blocks.formats import Row
 from mobula.data._blocks.tables import Block
+from mobula.data._engine import bad_rows
 from mobula.data._engine.source import Source
 from mobula.data._io.files import Files, FileSource, Opener
 from mobula.data._lazy import np
 
 ALLOWS_PICKLES = "RAY_DATA_WEBDATASET_ALLOW_UNSAFE_DESERIALIZATION"
+_NAME = "ReadWebDataset"
 _ROWS_AT_ONCE = 512
 _BYTES_AT_ONCE = 4 << 20
 _PLAIN = ("txt", "text", "cls", "cls2", "json", "npy", "mp")
@@ -33,6 +35,10 @@ _PICKLES = ("pickle", "pkl", "pt", "pth")
 Choice: TypeAlias = Sequence[str] | Callable[[str], bool] | None
 Decoding: TypeAlias = bool | str | Callable[[Row], Row]
 Renaming: TypeAlias = Callable[[str], str] | tuple[str, str]
+
+
+class _PickleRefusedError(ValueError):
+    """A shard has a pickle, and the program has not allowed those."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +63,7 @@ class ShardReader:
         with open_file() as stream:
             for sample in _samples(self._members(stream, path)):
                 size += sum(map(len, sample.values()))
-                rows.append(self._row(sample))
+                rows += self._row_unless_bad(sample, path)
                 if len(rows) == _ROWS_AT_ONCE or size >= _BYTES_AT_ONCE:
                     yield formats.from_rows(rows)
                     rows, size = [], 0
@@ -82,6 +88,21 @@ class ShardReader:
         except tarfile.TarError as error:
             raise ValueError(f"it is not a complete tar file: {error}") from None
 
+    def _row_unless_bad(self, sample: Row, path: str) -> list[Row]:
+        """Returns the row of a sample. If the task skips bad rows, a sample that cannot be decoded gives none."""
+        try:
+            return [self._row(sample)]
+        except (_PickleRefusedError, ImportError):  # The settings or the environment are at fault, and not the row.
+            raise
+        except Exception as error:
+            if (skipper := bad_rows.reading.get()) is None:
+                raise
+            key = sample["__key__"]
+            skipper.skip(
+                _NAME, skipper.failure(error), formats.from_rows([{"path": path, "key": key}]), f"{path}:{key}"
+            )
+            return []
+
     def _row(self, sample: Row) -> Row:
         row = {
             name: value
@@ -101,7 +122,8 @@ class ShardReader:
                 try:
                     decoded[name] = self._value(name.rpartition(".")[2], value, as_pillow)
                 except (ValueError, OSError, EOFError) as error:
-                    raise ValueError(f"member {row.get('__key__')}.{name}: {error}") from None
+                    kind = _PickleRefusedError if isinstance(error, _PickleRefusedError) else ValueError
+                    raise kind(f"member {row.get('__key__')}.{name}: {error}") from None
         return decoded
 
     def _value(self, extension: str, content: bytes, as_pillow: bool) -> object:
@@ -117,7 +139,9 @@ class ShardReader:
         if extension not in _PICKLES:
             return content
         if not self.allows_pickles:
-            raise ValueError(f"a pickle can run arbitrary code. Pass your own decoder, or set {ALLOWS_PICKLES}=1")
+            raise _PickleRefusedError(
+                f"a pickle can run arbitrary code. Pass your own decoder, or set {ALLOWS_PICKLES}=1"
+            )
         if extension in ("pickle", "pkl"):
             return pickle.loads(content)
         import torch
@@ -175,7 +199,7 @@ class WebDatasetSource(FileSource):
     """Shards, of which only the members that the plan uses are decoded."""
 
     def __init__(self, files: Files, reader: ShardReader) -> None:
-        super().__init__("ReadWebDataset", files, reader, growth=4)
+        super().__init__(_NAME, files, reader, growth=4)
         self._reader = reader
 
     def narrowed(self, names: Sequence[str]) -> Source:

@@ -1,6 +1,7 @@
 """read_webdataset, with shards that the package webdataset has written."""
 
 import io
+import json
 import tarfile
 
 import numpy as np
@@ -95,3 +96,48 @@ def test_members_of_a_row_that_are_apart_are_an_error(tmp_path):
             archive.addfile(tarfile.TarInfo(name), io.BytesIO())
     with pytest.raises(ValueError, match="are not adjacent"):
         data.read_webdataset(tmp_path).take_all()
+
+
+def errors(folder):
+    return [json.loads(line) for path in folder.iterdir() for line in path.read_text().splitlines()]
+
+
+def skipping(rows, folder, limit):
+    rows.context.max_errored_rows, rows.context.errored_rows_path = limit, folder
+    return rows
+
+
+@pytest.mark.parametrize(
+    ("bad", "options"),
+    [
+        ({"png": b"no image"}, {}),
+        ({"cls": b"three"}, {}),
+        ({"json": b"{"}, {}),
+        ({"npy": b""}, {}),
+        ({"json": [1]}, {"expand_json": True}),
+        ({"cls": 0}, {"decoder": [True, lambda row: row | {"inverse": 1 / row["cls"]}]}),
+    ],
+)
+def test_a_sample_that_cannot_be_decoded_is_one_bad_row(bad, options, tmp_path):
+    path = shard(tmp_path / "a.tar", bad, {"cls": 1}, bad, {"cls": 3}, bad)
+    rows = skipping(data.read_webdataset(path, **options), tmp_path / "errors", 3)
+    assert [row["cls"] for row in rows.take_all()] == [1, 3]
+    assert [(each["operator"], each["row"]) for each in errors(tmp_path / "errors")] == [
+        ("ReadWebDataset", {"path": str(path), "key": f"set/{number}"}) for number in (0, 2, 4)
+    ]
+    with pytest.raises(data.TooManyErroredRowsError):
+        skipping(rows, tmp_path / "errors", 2).count()
+
+
+def test_a_write_with_a_checkpoint_reports_a_bad_sample_once(tmp_path):
+    rows = data.read_webdataset(shard(tmp_path / "a.tar", {"cls": 0}, {"cls": b"one"}, {"cls": 2}))
+    rows.context.checkpoint_config = {"id_column": "__key__", "checkpoint_path": tmp_path / "checkpoint"}
+    skipping(rows, tmp_path / "errors", 1).write_parquet(tmp_path / "out")
+    assert data.read_parquet(tmp_path / "out").unique("cls") == [0, 2]
+    assert [each["row"]["key"] for each in errors(tmp_path / "errors")] == ["set/1"]
+
+
+def test_a_refused_pickle_is_no_bad_row(tmp_path):
+    rows = data.read_webdataset(shard(tmp_path / "a.tar", {"pickle": {"a": 1}}))
+    with pytest.raises(ValueError, match=ALLOWS_PICKLES):
+        skipping(rows, tmp_path / "errors", -1).take_all()
