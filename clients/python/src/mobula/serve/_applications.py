@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from mobula._library_api.capacity import Capacity
+from mobula.serve import _trial
 from mobula.serve._autoscaling import bounds_of
 from mobula.serve._context import ReplicaRank
 from mobula.serve._controller_state import App, Deployment, Phase, Replica, State
@@ -121,6 +122,7 @@ def submit(state: State, spec: AppSpec, wall_time: float) -> None:
     app.message = ""
     app.deployed_at = wall_time
     _set_target(state, app, spec)
+    _trial.update_trials(state, app)
 
 
 def delete(state: State, name: str) -> None:
@@ -144,16 +146,18 @@ def _set_target(state: State, app: App, target: AppSpec | None) -> None:
         bounds = bounds_of(spec, state.target_capacity)
         keeps_scale = before is not None and before.spec.config.autoscaling_config is not None
         replicas = bounds.clamp(before.target) if before and keeps_scale else bounds.initial
-        state.deployments[spec.key] = Deployment(spec, target.launcher, replicas, lost=before.lost if before else 0)
+        state.deployments[spec.key] = deployment = Deployment(spec, target.launcher, replicas)
+        if before is not None:
+            deployment.lost, deployment.last_loss = before.lost, before.last_loss
 
 
 def _outdate_replicas(state: State, spec: DeploymentSpec) -> None:
-    """Has the replicas of a version replaced.
+    """Has the replicas of a version replaced, unless they are known to have no ``user_config``.
 
     A replica cannot undo a call of ``reconfigure``, so it cannot lose its ``user_config``.
     """
     for replica in state.replicas_of(spec.key):
-        if replica.version == spec.version:
+        if replica.version == spec.version and replica.config_digest != "":
             replica.version = ""
 
 
@@ -194,9 +198,26 @@ def identify(options: tuple[DeploymentSpec, ReplicaRank, int] | None) -> object:
 def _is_settled(state: State, deployment: Deployment, nodes: Mapping[str, Node]) -> bool:
     replicas = state.replicas_of(deployment.spec.key)
     running = len(replicas) == deployment.target and all(
-        r.phase == Phase.RUNNING and is_current(r, deployment, nodes) for r in replicas
+        r.phase == Phase.RUNNING and is_current(r, deployment, nodes) and not _trial.is_held(r, deployment)
+        for r in replicas
     )
+    if deployment.trial is not None and deployment.trial.unjudged:
+        return False
     return running and all(r.configured == identify(options_of(state, r)) for r in replicas)
+
+
+def gets_requests(state: State, deployment: Deployment) -> bool:
+    """Reports whether requests can reach a deployment. An ingress with a new name gets none until the route moves."""
+    app = state.apps[deployment.spec.app]
+    return _new_ingress(app) != deployment.spec.key
+
+
+def _new_ingress(app: App) -> str:
+    """Returns the key of the ingress that is about to take the route from another deployment, or ""."""
+    if app.target is None or app.routed is None:
+        return ""
+    key = app.target.deployments[-1].key
+    return "" if key == app.routed.deployments[-1].key else key
 
 
 def _wanted_node(spec: DeploymentSpec) -> str:
@@ -217,11 +238,11 @@ def _overdue(deployment: Deployment, now: float) -> str:
     return ""
 
 
-def _failure(deployment: Deployment, now: float, waits_for_nodes: bool) -> str:
+def _failure(state: State, deployment: Deployment, now: float, waits_for_nodes: bool) -> str:
     spec = deployment.spec
     if not waits_for_nodes and (overdue := _overdue(deployment, now)):
         return overdue
-    return (
+    return _trial.failure(deployment, state.replicas_of(spec.key)) or (
         deployment.failure
         and f"{spec.name} {'did not start' if deployment.failures else 'was not reconfigured'}: {deployment.failure}"
     )
@@ -236,12 +257,13 @@ def advance(state: State, app: App, nodes: Mapping[str, Node], now: float) -> No
     for deployment in (d for d in state.deployments.values() if d.spec.app == app.name):
         running = sum(r.phase == Phase.RUNNING for r in state.replicas_of(deployment.spec.key))
         deployment.attained = min(deployment.target, max(deployment.attained, running))
+    _trial.update_trials(state, app)
     if app.status not in (ApplicationStatus.DEPLOYING, ApplicationStatus.DELETING):
         return
     keys = [spec.key for spec in app.target.deployments] if app.target else []
     wanted = [state.deployments[key] for key in keys]
     waits_for_nodes = app.target is not None and app.target.waits_for_nodes
-    failure = next(filter(None, (_failure(deployment, now, waits_for_nodes) for deployment in wanted)), "")
+    failure = next(filter(None, (_failure(state, deployment, now, waits_for_nodes) for deployment in wanted)), "")
     if failure and not app.message:
         app.message = failure
         _set_target(state, app, app.proven)
@@ -249,7 +271,12 @@ def advance(state: State, app: App, nodes: Mapping[str, Node], now: float) -> No
     done = bool(failure) or all(_is_settled(state, deployment, nodes) for deployment in wanted)
     if not done and all(deployment.crowded_since is None for deployment in wanted):
         return
+    ingress = state.deployments.get(_new_ingress(app))
     app.routed = app.target
+    if ingress is not None and ingress.trial is not None:  # The former ingress stays until this one has had requests.
+        ingress.trial.passed, ingress.trial.trusted = False, frozenset()
+        ingress.trial.attempt += 1
+        return
     if any(r.key not in state.deployments and r.key.startswith(key_of(app.name, "")) for r in state.replicas.values()):
         return
     if unwanted := [
@@ -309,6 +336,14 @@ def overview(state: State, app: App, nodes: Mapping[str, Node]) -> ApplicationSt
     )
 
 
+def _trouble(replicas: Sequence[Replica]) -> str:
+    """Describes a running replica that is stuck or fails its health checks, and has not been replaced yet."""
+    running = [r for r in replicas if r.phase == Phase.RUNNING]
+    stuck = (f"replica {r.id} is stuck: {r.stuck[0]}" for r in running if r.stuck)
+    failing = (f"replica {r.id} has failed a health check: {r.failed_check}" for r in running if r.failed_check)
+    return next(stuck, "") or next(failing, "")
+
+
 def _deployment_overview(
     state: State, app: App, deployment: Deployment, nodes: Mapping[str, Node]
 ) -> DeploymentStatusOverview:
@@ -338,6 +373,7 @@ def _deployment_overview(
         message = f"a replica waits until the cluster has {_wanted_node(deployment.spec)}"
     if deployment.growing_since is not None:
         message = f"a replica waits for the autoscaler to add {_wanted_node(deployment.spec)}"
+    message = message or _trial.progress(deployment, replicas) or _trouble(replicas)
     if status == DeploymentStatus.UNHEALTHY and not message:
         message = f"{running} of {deployment.target} replicas are running, and the others are being replaced"
     return DeploymentStatusOverview(status, dict(Counter(r.phase.value for r in replicas)), message)

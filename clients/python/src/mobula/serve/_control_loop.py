@@ -16,11 +16,12 @@ from mobula._library_api.node_demand import Need, NodeDemand, launch_failure
 from mobula._library_api.status.traffic import History
 from mobula.serve import _actors, _applications, _ray_metrics, _store
 from mobula.serve._controller_state import Deployment, Phase, State, decode, encode, snapshot
+from mobula.serve._failures import FAILURES
 from mobula.serve._growth import need_of
 from mobula.serve._placement import Node
 from mobula.serve._proxy_set import ProxySet
 from mobula.serve._reconcile import Decision, reconcile
-from mobula.serve._replica_set import FAILURES, ReplicaSet, spawn
+from mobula.serve._replica_set import ReplicaSet, spawn
 from mobula.serve._scaling import Scaling
 from mobula.serve._specs import AppSpec, Table, new_replica_id
 from mobula.serve._status import status_publisher
@@ -70,7 +71,7 @@ class ControlLoop:
         self.traffic = History(time.time())
         self.ray_metrics = _ray_metrics.RayMetrics(state, time.time()) if _ray_metrics.is_enabled() else None
         self.proxies = ProxySet(state, self.nodes, self.wake)
-        self._replicas = ReplicaSet(state, self.nodes, self.wake, self._released)
+        self._replicas = ReplicaSet(state, self.nodes, self.wake, self.published, self._released)
         self._stored = b""
         self._snapshot: list[object] = []  # of the stored state
         # these are deleted once the stored state does not use them

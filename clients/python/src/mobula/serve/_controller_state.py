@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from mobula.exceptions import RayTaskError
 from mobula.serve._specs import AppSpec, Batching, DeploymentSpec, Endpoint, Settings
 from mobula.serve._store import StoredValue
 from mobula.serve.config import AutoscalingConfig, DeploymentConfig, HTTPOptions, LoggingConfig, parse
@@ -59,7 +60,34 @@ class Replica:
     # set if it has a placement group, which only an actor in the namespace of the application's job can remove
     launcher: str = ""
     waiting: bool = _volatile(False)  # for resources that other work holds
+    placed_on: str = _volatile("")  # the node of the first bundle of its placement group
     configured: object = _volatile(None)  # identifies the options that it has applied
+    config_digest: str | None = _volatile(None)  # of the last user_config that it was sent; "" for none
+    changed_at: float = _volatile(0.0)  # when it was ready with its code and its user_config, on a monotonic clock
+    checks_health: bool = _volatile(False)  # whether its class has check_health
+    failed_check: str = _volatile("")  # why its last health check has failed
+    check_raised: bool = _volatile(False)  # whether that check has raised an exception, and did not just take too long
+    stuck: tuple[str, float] | None = _volatile(None)  # why it is stuck, and since which Unix time
+    job: str = _volatile("")  # of the program that has deployed it, in hexadecimal
+
+    def note_check(self, reason: str, error: BaseException | None = None) -> None:
+        """Records why a health check has failed, or with an empty reason that it has passed."""
+        self.failed_check = reason
+        self.check_raised = isinstance(error, RayTaskError)
+
+
+@dataclass(eq=False)
+class Trial:
+    """What an update has learned about the change of one deployment. `_trial` has the rules."""
+
+    replaces: bool  # whether the change needs new replicas; otherwise it is a user_config
+    passed: bool = False
+    attempt: int = 0  # counts how often the trial has begun again
+    trusted: frozenset[str] = frozenset()  # the ids of the replicas that had passed before a loss
+    least_s: float = 0  # how long a replica must last, even without requests and health checks
+    unjudged: int = 0  # lost replicas of which it is not yet known whether their nodes are the cause
+    losses: int = 0
+    last_loss: str = ""  # its reason
 
 
 @dataclass
@@ -73,6 +101,10 @@ class Deployment:
     failure: str = _volatile("")  # why the deployment has failed
     failing_since: float = _volatile(0.0)
     lost: int = _volatile(0)  # replicas that died or were unhealthy
+    last_loss: tuple[str, float] | None = _volatile(None)  # the reason and the Unix time of the latest
+    launchers_lost: int = _volatile(0)  # consecutive starts that the loss of the launcher has interrupted
+    # set while an update changes its code or its user_config
+    trial: Trial | None = _volatile(None)  # noqa: RUF009
     attained: int = _volatile(0)  # the most replicas that have run at once, but no more than the target
     retry_at: float = _volatile(0.0)
     crowded_since: float | None = _volatile(None)  # since when a replica has been waiting for resources

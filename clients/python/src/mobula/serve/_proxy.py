@@ -24,7 +24,8 @@ from mobula._library_api.local_node import StartError, find_binary
 from mobula._library_api.runtime import session
 from mobula._library_api.status import traffic
 from mobula.serve import _actors
-from mobula.serve._replica_set import FAILURES, spawn
+from mobula.serve._failures import FAILURES
+from mobula.serve._replica_set import spawn
 from mobula.serve._specs import Settings
 from mobula.serve.exceptions import RayServeException
 

@@ -19,9 +19,10 @@ from typing import Any
 from mobula import ActorHandle
 from mobula.serve import _actors, _applications
 from mobula.serve._controller_state import State
+from mobula.serve._failures import FAILURES
 from mobula.serve._placement import Node, proxy_nodes
 from mobula.serve._proxy import Report, ServeProxy, nanoseconds
-from mobula.serve._replica_set import DRAINING_POLL_S, FAILURES, own_node_drains, spawn
+from mobula.serve._replica_set import DRAINING_POLL_S, own_node_drains, spawn
 from mobula.serve._specs import CALLS_MAX, Table
 from mobula.serve.config import ProxyLocation
 

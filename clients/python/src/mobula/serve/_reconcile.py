@@ -10,9 +10,7 @@ from dataclasses import dataclass, field
 
 from mobula.serve._controller_state import Deployment, Phase, Replica
 from mobula.serve._placement import Node, choose_node
-
-_SURGE_SHARE = 5
-"""An update replaces a fifth of the replicas at a time."""
+from mobula.serve._trial import batch_size, is_held
 
 
 @dataclass
@@ -53,14 +51,14 @@ def reconcile(
 
     A running replica that is outdated or is on a draining node stops only when its replacement is ready. If the
     replacement lacks resources, one outdated replica at a time stops first, unless ``may_grow`` says that it waits for
-    a new node.
+    a new node. A replica that the update holds is not ready.
     """
     spec = deployment.spec
     decision = Decision()
     own = [r for r in replicas if r.key == spec.key]
     current = [r for r in own if is_current(r, deployment, nodes)]
     others = [r for r in own if r.phase != Phase.STOPPING and not is_current(r, deployment, nodes)]
-    ready = {r.rank for r in current if r.phase == Phase.RUNNING}
+    ready = {r.rank for r in current if r.phase == Phase.RUNNING and not is_held(r, deployment)}
     outgoing = sorted((r for r in others if r.phase == Phase.RUNNING), key=lambda r: (r.rank in ready, r.rank))
     needed = max(0, deployment.target - len(ready))
     decision.stop = [r for r in others if r.phase == Phase.STARTING] + outgoing[needed:]
@@ -68,7 +66,7 @@ def reconcile(
 
     missing = sorted(set(range(deployment.target)) - {r.rank for r in current})
     if any(r.version != spec.version for r in outgoing):
-        missing = missing[: max(0, max(1, deployment.target // _SURGE_SHARE) - (len(current) - len(ready)))]
+        missing = missing[: max(0, batch_size(deployment) - (len(current) - len(ready)))]
     for rank in missing if now >= deployment.retry_at else ():
         node = (
             ""

@@ -10,7 +10,7 @@ import contextlib
 import contextvars
 import inspect
 import time
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 from typing import Any
 
@@ -19,6 +19,7 @@ from mobula._library_api.runtime import process
 from mobula._library_api.signatures import read_signature
 from mobula._library_api.streams import StreamWriter
 from mobula.serve import _asgi, _context, _ingress, _logs, _threads, _watchdog
+from mobula.serve._activity import FINISHED_KEPT
 from mobula.serve._batch import batch
 from mobula.serve._child_calls import ChildCalls
 from mobula.serve._context import ReplicaContext, ReplicaID, ReplicaRank, Request
@@ -57,9 +58,14 @@ class _Limiter:
 
     def __init__(self) -> None:
         self.requests = 0
+        self.finished_at: deque[float] = deque(maxlen=FINISHED_KEPT)
         self._limit = 0
         self._running = 0
         self._waiting: OrderedDict[asyncio.Future[None], None] = OrderedDict()  # empty while a slot is free
+
+    @property
+    def limit(self) -> int:
+        return self._limit
 
     def resize(self, limit: int) -> None:
         self._limit = limit
@@ -94,6 +100,7 @@ class _Limiter:
     def release(self) -> None:
         self.requests -= 1
         self._running -= 1
+        self.finished_at.append(time.monotonic())
         if self._waiting:
             self._admit()
 
@@ -343,6 +350,15 @@ class ServeReplica:
         return {
             str(name): float(value) for name, value in (await resolved(self._served.record_autoscaling_stats())).items()
         }
+
+    async def activity(self) -> tuple[int, tuple[float, ...], int, str]:
+        """Returns the fields of an `Activity`."""
+        limiter = self._limiter
+        now = time.monotonic()
+        answered = sum(bool(exchange.status) for exchange in self._exchanges.values())
+        unanswered = max(0, min(limiter.requests, limiter.limit) - answered)
+        job = mobula.get_runtime_context().get_job_id()
+        return unanswered, tuple(now - at for at in limiter.finished_at), limiter.limit, job
 
     async def watchdog(self) -> tuple[float, float, int]:
         """Returns the settings of the watchdog, which come from the variables of this process."""

@@ -15,13 +15,15 @@ from mobula import ActorHandle, get_runtime_context
 from mobula._library_api.deaths import is_lost
 from mobula._library_api.runtime import process
 from mobula.exceptions import RayError, RayTaskError
-from mobula.serve import _actors, _watchdog
+from mobula.serve import _activity, _actors, _trial, _watchdog
 from mobula.serve._applications import identify, options_of
 from mobula.serve._controller_state import Phase, Replica, State
+from mobula.serve._failures import FAILURES, describe, is_fault_of_node
 from mobula.serve._placement import Node, fits
 from mobula.serve._policy import PolicyRunner
 from mobula.serve._replica import ServeReplica
 from mobula.serve._specs import CALLS_MAX, DeploymentSpec
+from mobula.serve._trial_runner import TrialRunner
 from mobula.serve.exceptions import RayServeException
 from mobula.util.placement_group import (
     get_placement_group,
@@ -46,13 +48,12 @@ _LONGEST_PAUSE_S = 10
 """After a failed start, the next one is delayed exponentially between these times."""
 _LAUNCHER_WAIT_S = 30
 """How long a start waits for a launcher whose node was lost to restart on another node."""
+_LAUNCHER_LOSSES_MAX = 3
+"""How often in a row each replica's start may lose the launcher before that counts as a failed start."""
 _GROUP_REMOVAL_S = 120
 
 DRAINING_POLL_S = 0.5
 """The interval of the short calls that replace long polls while the controller's node drains."""
-
-FAILURES = (RayError, RayServeException, TimeoutError)
-"""What a call of an actor or a question to the node raises when it fails."""
 
 
 def spawn(work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
@@ -161,9 +162,8 @@ def _build(entry: ApplicationEntry, revision: str) -> tuple[list[DeploymentSpec]
     return entry.build(revision)
 
 
-def describe(error: BaseException) -> str:
-    """Returns the text of an error, with the user's exception in its first line."""
-    return f"{type(error.cause).__name__}: {error.cause}\n{error}" if isinstance(error, RayTaskError) else str(error)
+class _LauncherLostError(RayServeException):
+    """The launcher was lost while it started a replica."""
 
 
 async def find_launcher(name: str) -> ActorHandle[Any]:
@@ -189,6 +189,7 @@ class ReplicaSet:
         state: State,
         nodes: Mapping[str, Node],
         changed: Callable[[], None],
+        published: Callable[[], Coroutine[Any, Any, None]],
         released: Callable[[str], Coroutine[Any, Any, None]],
     ) -> None:
         self._state = state
@@ -200,6 +201,7 @@ class ReplicaSet:
         self._tasks: dict[str, tuple[asyncio.Task[None], bool]] = {}  # each with whether it stops the replica
         self._configuring: dict[str, asyncio.Task[None]] = {}
         self._adopted = set(state.replicas)  # an earlier controller has started these
+        self._trials = TrialRunner(state, self._actors, changed, published)
 
     def actor_id(self, replica_id: str) -> str:
         """Returns the id of a running replica's actor in hexadecimal, or an empty string."""
@@ -220,7 +222,17 @@ class ReplicaSet:
             elif replica.id in self._actors and replica.id not in self._configuring:
                 options = options_of(self._state, replica)
                 if options is not None and identify(options) != replica.configured:
-                    self._configuring[replica.id] = spawn(self._configure(replica, options))
+                    self._begin_configuring(replica, options)
+        self._trials.act()
+
+    def _begin_configuring(self, replica: Replica, options: Any) -> None:
+        if _trial.may_reconfigure(replica, self._state.deployments[replica.key], self._state.replicas_of(replica.key)):
+            digest = _trial.config_digest(options[0])
+            is_change, replica.config_digest = replica.config_digest != digest, digest
+            if is_change:
+                replica.changed_at = time.monotonic()
+                replica.note_check("")
+            self._configuring[replica.id] = spawn(self._configure(replica, options, is_change))
 
     async def _run(self, replica: Replica) -> None:
         """Starts or adopts a replica, and watches it until it is dead or unhealthy."""
@@ -229,13 +241,34 @@ class ReplicaSet:
                 why = await self._watch(replica, *started)
                 text = f"A replica of {replica.key} is being replaced: {why}\nIts id is {replica.id}."
                 print(text, file=sys.stderr, flush=True)
-                if (deployment := self._state.deployments.get(replica.key)) is not None:
-                    deployment.lost += 1
+                self._note_loss(replica, why)
         except FAILURES as e:
-            self._note_failed_start(replica, describe(e))
+            if await self._is_failed_start(replica, e):
+                self._note_failed_start(replica, describe(e))
         finally:
             replica.phase = Phase.STOPPING
             self._changed()
+
+    def _note_loss(self, replica: Replica, reason: str) -> None:
+        if (deployment := self._state.deployments.get(replica.key)) is None:
+            return
+        deployment.lost += 1
+        deployment.last_loss = (reason, time.time())
+        self._trials.note_loss(replica, deployment, reason)
+
+    async def _is_failed_start(self, replica: Replica, error: BaseException) -> bool:
+        """Reports whether an error counts against a deployment. The loss of a node does not."""
+        deployment = self._state.deployments.get(replica.key)
+        if deployment is None or replica.phase != Phase.STARTING:
+            return False
+        if isinstance(error, _LauncherLostError):
+            deployment.launchers_lost += 1
+            is_excused = deployment.launchers_lost <= _LAUNCHER_LOSSES_MAX * deployment.target
+        else:
+            is_excused = await is_fault_of_node(replica.node or replica.placed_on)
+        if is_excused:  # The controller needs a moment to learn that the node is gone.
+            deployment.retry_at = time.monotonic() + _PLACED_POLL_S
+        return not is_excused
 
     async def _start(self, replica: Replica) -> tuple[ActorHandle[Any], bool] | None:
         """Returns the running actor and whether its class checks its own health.
@@ -253,17 +286,21 @@ class ReplicaSet:
             raise RayServeException("its actor died before it had a process")
         # An adopted replica may be stuck, and then cannot say which settings its watchdog has.
         async with asyncio.timeout(_watchdog.patience_s() if replica.phase == Phase.RUNNING else None):
-            await self._wait_for_process(replica, actor)
+            with _activity.expecting_answer(replica) if replica.phase == Phase.RUNNING else contextlib.nullcontext():
+                await self._wait_for_process(replica, actor)
             options = options_of(self._state, replica) or options
+            if options is not None and replica.id not in self._adopted:
+                replica.config_digest = _trial.config_digest(options[0])
             # A running replica ignores the arguments.
             replica.node, checks_health = await actor.build.remote(*(options or (None, None, None)))
+        replica.checks_health, replica.changed_at = checks_health, time.monotonic()
         if replica.phase == Phase.STARTING:
             replica.phase = Phase.RUNNING
             replica.configured = None if replica.id in self._adopted else identify(options)
             if (
                 deployment := self._state.deployments.get(replica.key)
             ) is not None and deployment.spec.version == replica.version:
-                deployment.failures = 0
+                deployment.failures = deployment.launchers_lost = 0
                 deployment.failure = ""
         self._actors[replica.id] = actor
         self._changed()
@@ -272,13 +309,17 @@ class ReplicaSet:
     async def _launch(self, replica: Replica, spec: DeploymentSpec) -> None:
         """Creates a replica's actor. The node on which it runs must own it, so a placement group is placed first."""
         launcher = await find_launcher(replica.launcher or self._state.deployments[replica.key].launcher)
-        node = replica.node
-        if replica.launcher:
-            await launcher.create_group.remote(spec, replica.id)
-            while not (node := await launcher.node_of_group.remote(replica.id)):
-                replica.waiting = True
-            replica.waiting = False
-        await launcher.launch.remote(spec, replica.id, node)
+        try:
+            if replica.launcher:
+                await launcher.create_group.remote(spec, replica.id)
+                while not (node := await launcher.node_of_group.remote(replica.id)):
+                    replica.waiting = True
+                replica.waiting, replica.placed_on = False, node
+            await launcher.launch.remote(spec, replica.id, replica.placed_on or replica.node)
+        except RayError as e:
+            if is_lost(e):
+                raise _LauncherLostError(str(e)) from e
+            raise
 
     async def _find(self, replica: Replica) -> ActorHandle[Any] | None:
         while True:
@@ -330,7 +371,7 @@ class ReplicaSet:
         if deployment.failures >= deployment.spec.config.max_constructor_retry_count:
             deployment.failure = reason
 
-    async def _configure(self, replica: Replica, options: Any) -> None:
+    async def _configure(self, replica: Replica, options: Any, is_change: bool) -> None:
         deployment = self._state.deployments.get(replica.key)
         try:
             await self._actors[replica.id].configure.remote(*options)
@@ -339,6 +380,8 @@ class ReplicaSet:
                 deployment.failure = describe(e)
         except RayError:  # `_watch` reports the death.
             return
+        if is_change:
+            replica.changed_at = time.monotonic()
         replica.configured = identify(options)
         self._configuring.pop(replica.id, None)
         self._changed()
@@ -350,11 +393,12 @@ class ReplicaSet:
             watchers.append(
                 asyncio.create_task(_watchdog.wait_until_stuck(lambda: self._actors.get(replica.id, actor)))
             )
+        observer = asyncio.create_task(_activity.watch(replica, lambda: self._actors.get(replica.id, actor)))
         try:
             done, _ = await asyncio.wait(watchers, return_when=asyncio.FIRST_COMPLETED)
             return done.pop().result()
         finally:
-            for watcher in watchers:
+            for watcher in (*watchers, observer):
                 watcher.cancel()
 
     async def _watch_health(self, replica: Replica, actor: ActorHandle[Any], checks_health: bool) -> str:
@@ -369,6 +413,7 @@ class ReplicaSet:
                 async with asyncio.timeout(period_s + timeout_s if checks_health else None):
                     await self._check_health(actor, period_s)
                 failures.clear()
+                replica.note_check("")
             except (RayError, TimeoutError) as e:
                 if isinstance(e, RayError) and is_lost(e):
                     if (found := await self._find_alive(replica)) is None:
@@ -378,7 +423,8 @@ class ReplicaSet:
                     self._configuring.pop(replica.id, None)
                     continue
                 failures.append(describe(e) or f"check_health took more than {timeout_s:g} s")
-        return failures[-1]
+                replica.note_check(failures[-1], e)
+        return f"it has failed {len(failures)} health checks in a row: {failures[-1]}"
 
     async def _check_health(self, actor: ActorHandle[Any], after_s: float) -> None:
         """Runs a replica's health check after a while. Raises earlier if the replica dies."""

@@ -14,7 +14,8 @@ from typing import Any
 
 from mobula.serve._autoscaling import Autoscaler, Bounds, bounds_of
 from mobula.serve._controller_state import Deployment, Phase, State
-from mobula.serve._replica_set import FAILURES, describe, find_launcher, spawn
+from mobula.serve._failures import FAILURES, describe
+from mobula.serve._replica_set import find_launcher, spawn
 
 _LOAD_COUNTS_S = 2
 """How long a router's load still counts after its last report."""

@@ -10,10 +10,12 @@ from mobula._library_api.status.deployments import publisher
 from mobula._library_api.status.publisher import Document, StatusPublisher
 from mobula._library_api.status.traffic import History
 from mobula.serve import _actors, _applications
-from mobula.serve._controller_state import State
+from mobula.serve._controller_state import Deployment, Phase, Replica, State
+from mobula.serve._failures import FAILURES
 from mobula.serve._placement import Node
-from mobula.serve._replica_set import FAILURES, spawn
+from mobula.serve._replica_set import spawn
 from mobula.serve._specs import key_of
+from mobula.serve.schema import ApplicationStatus
 
 _FIND_S = 5
 
@@ -57,9 +59,8 @@ def status_publisher(
     ids = _ActorIds(state, actor_id)
 
     def replicas(key: str) -> list[Document]:
-        return [
-            {"id": r.id, "state": r.phase.name, "actor": ids.of(r.id), "node": r.node} for r in state.replicas_of(key)
-        ]
+        listed = sorted(state.replicas_of(key), key=lambda r: r.stuck is None)  # The list may be cut.
+        return [{"id": r.id, "state": _shown_state(r), "actor": ids.of(r.id), "node": r.node} for r in listed]
 
     def deployments() -> dict[str, tuple[Document, list[Document]]]:
         ids.forget_stopped()
@@ -69,19 +70,51 @@ def status_publisher(
 
 
 def _deployments(state: State, nodes: Mapping[str, Node]) -> Iterator[tuple[str, Document]]:
-    targets = {(d.spec.app, d.spec.name): d.target for d in state.deployments.values()}
     for app in state.apps.values():
         overview = _applications.overview(state, app, nodes)
         spec = app.routed or app.target
-        for name, deployment in overview.deployments.items():
+        common: dict[str, object] = {
+            "application": app.name,
+            "route": spec.route_prefix if spec else None,
+            "application_status": overview.status.value,
+        }
+        if app.message and app.status != ApplicationStatus.DELETING:
+            common["failed_update"] = {"message": _headline(app.message), "time": app.deployed_at}
+            if not overview.deployments:  # Its first version has failed.
+                yield (
+                    key_of(app.name, ""),
+                    {**common, "name": "", "status": "DEPLOY_FAILED", "message": app.message[:1000]},
+                )
+        for name, status in overview.deployments.items():
+            deployment = state.deployments[key_of(app.name, name)]
             fields = {
-                "application": app.name,
-                "route": spec.route_prefix if spec else None,
-                "application_status": overview.status.value,
+                **common,
                 "name": name,
-                "status": deployment.status.value,
-                "message": (deployment.message or overview.message)[:1000],
-                "target_replicas": targets[app.name, name],
-                "replicas": deployment.replica_states,
+                "status": status.status.value,
+                "message": (status.message or overview.message)[:1000],
+                "target_replicas": deployment.target,
+                "replicas": status.replica_states,
+                **_of_replicas(deployment, state.replicas_of(deployment.spec.key)),
             }
-            yield key_of(app.name, name), fields
+            yield deployment.spec.key, fields
+
+
+def _of_replicas(deployment: Deployment, replicas: list[Replica]) -> Document:
+    fields: dict[str, object] = {}
+    if job := next((r.job for r in reversed(replicas) if r.job), ""):
+        fields["job"] = job
+    if stuck := [(r.stuck, r.id) for r in replicas if r.stuck and r.phase == Phase.RUNNING]:
+        (reason, since), replica_id = min(stuck, key=lambda each: each[0][1])
+        fields["stuck"] = {"count": len(stuck), "replica": replica_id, "message": reason, "time": since}
+    if deployment.last_loss is not None:
+        reason, at = deployment.last_loss
+        fields["lost"] = {"count": deployment.lost, "message": _headline(reason), "time": at}
+    return fields
+
+
+def _shown_state(replica: Replica) -> str:
+    return "STUCK" if replica.stuck and replica.phase == Phase.RUNNING else replica.phase.name
+
+
+def _headline(text: str) -> str:
+    return text.partition("\n")[0][:500]

@@ -102,8 +102,16 @@ def _percentile_ms(latency: Counter[int], percent: int) -> float | None:
     return None
 
 
+class Total(NamedTuple):
+    """The requests of a deployment since the controller has started."""
+
+    requests: int = 0
+    errors: int = 0
+    failed_at: int = 0  # the Unix time at which the step of the latest error has begun
+
+
 class History:
-    """The controller's record of the last ten minutes. It is only in memory."""
+    """The controller's record of the last ten minutes, and its totals. It is only in memory."""
 
     def __init__(self, now: float) -> None:
         self._first = int(now // STEP_S)
@@ -113,6 +121,7 @@ class History:
         self._points: dict[str, dict[int, Point]] = {}  # by deployment key and step
         self._heard: dict[str, float] = {}  # when each sender has last reported
         self.errors: dict[str, LastError] = {}  # by deployment key
+        self.totals: dict[str, Total] = {}  # by deployment key
 
     def note(self, sender: str, report: Report, now: float) -> None:
         """Records a report. It ignores samples that are more than a minute from the present."""
@@ -133,8 +142,9 @@ class History:
         Returns the steps that all senders should have reported.
         """
         for key, step in self._changed:
-            self._points.setdefault(key, {})[step] = _add_up(self._samples[key, step].values())
+            self._set_point(key, step, _add_up(self._samples[key, step].values()))
         self._changed.clear()
+        self.totals = {key: total for key, total in self.totals.items() if key in keys}
         end = int((now - 2 * REPORT_EVERY_S) // STEP_S)
         self._points = {
             key: {step: p for step, p in self._points.get(key, {}).items() if step >= end - STEPS_KEPT} for key in keys
@@ -147,6 +157,16 @@ class History:
         }
         self._heard = {sender: at for sender, at in self._heard.items() if now - at < STEP_S}
         return range(max(self._first, end - STEPS_KEPT), end)
+
+    def _set_point(self, key: str, step: int, point: Point) -> None:
+        points = self._points.setdefault(key, {})
+        before, points[step] = points.get(step, Point()), point
+        total = self.totals.get(key, Total())
+        self.totals[key] = Total(
+            total.requests + point.requests - before.requests,
+            total.errors + point.errors - before.errors,
+            max(total.failed_at, step * STEP_S if point.errors else 0),
+        )
 
     def points(self, key: str, steps: range) -> list[Point]:
         """Returns a point for each step, or none if the deployment has had no traffic during these steps."""
