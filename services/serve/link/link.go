@@ -50,6 +50,7 @@ var (
 	ErrNotStarted = errors.New("the replica has stopped before the request reached it")
 	ErrLost       = errors.New("the replica has closed its socket during the request")
 	ErrUnfinished = errors.New("the replica did not finish its response")
+	ErrInvalid    = errors.New("the replica has sent a part that is empty, or for which it had no credit")
 )
 
 // Link is one connection. It is safe for concurrent use.
@@ -137,9 +138,10 @@ func (l *Link) read() {
 	in := bufio.NewReaderSize(l.conn, readBytes)
 	for {
 		kind, number, payload, err := readFrame(in)
-		if err != nil || !l.handle(kind, number, payload) {
+		if err != nil {
 			break
 		}
+		l.handle(kind, number, payload)
 	}
 	_ = l.conn.Close() // It fails only if the link is already closed.
 	l.mu.Lock()
@@ -175,8 +177,8 @@ func readFrame(in *bufio.Reader) (kind byte, number uint64, payload []byte, err 
 	return kind, number, payload, err
 }
 
-// handle reports whether a frame is valid.
-func (l *Link) handle(kind byte, number uint64, payload []byte) bool {
+// handle takes a frame. All requests share the link, so an invalid frame fails at most its own request.
+func (l *Link) handle(kind byte, number uint64, payload []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.requests[number]
@@ -188,19 +190,18 @@ func (l *Link) handle(kind byte, number uint64, payload []byte) bool {
 				r.end(Part{Err: ErrNotStarted})
 			}
 		}
-	case r == nil:
-		return false
+	case r == nil: // The request has ended.
 	case kind == kindEnd:
 		r.end(Part{Err: ErrUnfinished})
 	case kind != kindItem || len(payload) == 0 || len(r.parts) >= window:
-		return false
+		r.end(Part{Err: ErrInvalid})
+		l.out.send(kindCancel, number)
 	case payload[0]&flagLast != 0:
 		r.end(Part{Data: payload})
 	case !r.discards:
 		r.parts <- Part{Data: payload}
 	}
 	l.closeIfDone()
-	return true
 }
 
 // Part is a part of a response, or the reason why no further part comes.

@@ -118,13 +118,32 @@ func TestAReplicaGetsCreditForWhatWasConsumedAndMustKeepToIt(t *testing.T) {
 	for range window + 1 {
 		r.send(kindItem, 1, 0)
 	}
-	if _, _, _, err := readFrame(r.in); err == nil {
-		t.Error("the link stays open")
-	}
+	r.expect(kindCancel, 1, nil)
 	for range window {
 		expectError(t, request, nil)
 	}
-	expectError(t, request, ErrLost)
+	expectError(t, request, ErrInvalid)
+}
+
+func TestAnInvalidFrameFailsOnlyItsOwnRequest(t *testing.T) {
+	t.Parallel()
+	l, r := connect(t)
+	finished, empty := l.Start("", nil, nil), l.Start("", nil, nil)
+	unknownKind, other := l.Start("", nil, nil), l.Start("", nil, nil)
+	r.send(kindItem, finished.number, flagLast)
+	r.send(kindItem, finished.number, 0)
+	r.send(kindEnd, finished.number)
+	r.send(kindItem, 99, 0)
+	r.send(kindItem, empty.number)
+	r.send(200, unknownKind.number, 0)
+	r.send(kindItem, other.number, flagLast)
+	expectError(t, finished, nil)
+	expectError(t, empty, ErrInvalid)
+	expectError(t, unknownKind, ErrInvalid)
+	expectError(t, other, nil)
+	if !l.Open() {
+		t.Error("the link is closed")
+	}
 }
 
 func FuzzReadFrame(f *testing.F) {

@@ -364,31 +364,37 @@ class StreamWriter:
         self._task = task
         self.items = 0
 
-    async def give(self, item: object, *, ending: bool = False) -> None:
-        """Sends an item as soon as credit and the call's backpressure allow it.
+    def has_room(self) -> bool:
+        """Reports whether credit and the call's backpressure allow another item. The first item needs no credit."""
+        items = self._session.work.items
+        execute = self._task.execute
+        return not self.items or (items.may_yield(execute, self.items + 1) and items.may_go_on(execute, self._due()))
 
-        Set ``ending`` if the call returns right afterwards.
-        """
-        if self.items:  # The first item needs no credit.
-            await self._wait_for_room()
-        self._session.work.items.yield_item(self._task.execute, self.items + 1, _values.pack(item), ending=ending)
-        self.items += 1
-
-    async def _wait_for_room(self) -> None:
+    def on_room(self, callback: Callable[[], object]) -> None:
+        """Calls back once, in the running event loop, when `has_room` may have become true."""
         import asyncio
 
         items = self._session.work.items
         execute = self._task.execute
-        ahead = self._task.template.options.generator_backpressure
-        await asyncio.sleep(0)  # a producer that never waits must not starve other calls, and must be cancellable
-        while True:
-            index = self.items + 1
-            if not items.may_yield(execute, index):
-                await _told(asyncio.get_running_loop(), partial(items.on_yield, execute, index))
-            elif ahead > 0 and not items.may_go_on(execute, index - ahead):
-                await _told(asyncio.get_running_loop(), partial(items.on_consumed, execute, index - ahead))
-            else:
-                return
+        tell = partial(asyncio.get_running_loop().call_soon_threadsafe, callback)
+        if items.may_go_on(execute, self._due()):
+            items.on_yield(execute, self.items + 1, tell)
+        else:
+            items.on_consumed(execute, self._due(), tell)
+
+    def put(self, item: object, *, last: bool, ending: bool) -> bool:
+        """Sends an item for which there is room, and reports whether the sender should let other tasks run now.
+
+        Set ``ending`` if the call returns right afterwards.
+        """
+        self._session.work.items.yield_item(self._task.execute, self.items + 1, _values.pack(item), ending=ending)
+        self.items += 1
+        return not last and self.items > 1
+
+    def _due(self) -> int:
+        """Returns how many items the reader must have read before the next one is sent."""
+        ahead: int = self._task.template.options.generator_backpressure
+        return self.items + 1 - ahead if ahead > 0 else 0
 
 
 def _told(loop: asyncio.AbstractEventLoop, ask: Callable[[Callable[[], object]], None]) -> asyncio.Future[None]:

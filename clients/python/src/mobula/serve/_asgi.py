@@ -8,10 +8,11 @@ import functools
 import weakref
 from collections import deque
 from collections.abc import Iterable, Mapping
-from typing import Any, Protocol
+from typing import Any
 from urllib.parse import unquote
 
 from mobula.serve._context import Request
+from mobula.serve._outbox import Outbox, Writer
 
 _HEAD = 1
 _LAST = 2
@@ -40,18 +41,6 @@ class ClientDisconnectedError(OSError):
     """The application has sent a message on a WebSocket that is closed."""
 
 
-class Writer(Protocol):
-    """Sends the parts of a response to the proxy, through the node or through the replica's socket."""
-
-    async def give(self, item: bytes, *, ending: bool = False) -> None:
-        """Sends a part when the proxy has room for it. ``ending`` says that the request returns right afterwards."""
-
-
-def is_last(part: bytes) -> bool:
-    """Reports whether a part completes its response."""
-    return bool(part[0] & _LAST)
-
-
 def begin(head: bytes, body: bytes, writer: Writer) -> Exchange:
     """Returns the exchange of a request."""
     return (Socket if head.startswith(b"ws") else Exchange)(head, body, writer)
@@ -63,6 +52,9 @@ class Exchange:
     As under uvicorn, ``receive`` reports a disconnect, and ``send`` then drops its messages. That is version 2.3 of the
     ASGI specification. Under version 2.4 ``send`` raises instead, and Starlette then skips the background task of a
     stream.
+
+    Any task may send, also after the application has returned. Only a wait for room comes between a call of ``send``
+    and its effect, so the state that a part is checked against is the state in which it is sent.
     """
 
     def __init__(self, head: bytes, body: bytes, writer: Writer) -> None:
@@ -87,11 +79,12 @@ class Exchange:
         self.status = 0
         self._body: bytes | None = body
         self._writer = writer
+        self._outbox = Outbox(writer)
         self._head = b""  # the status and headers, until they are sent
         self._missing: int | None = None  # the bytes still to send, if there is a Content-Length
         self._begun = False  # the status was sent
         self._complete = False  # the last part was sent
-        self._disconnected = False
+        self._disconnected = False  # the client has left, or the request has ended
         self._dropped = 0  # the number of parts that came too late to be sent
         self._noticed = False  # the application knows of the disconnect, or has returned
         self._may_announce = bool(key)  # the proxy understands _LISTENING, and has not got it yet
@@ -103,9 +96,9 @@ class Exchange:
         if self._body is not None and not self._disconnected:
             body, self._body = self._body, None
             return {"type": "http.request", "body": body, "more_body": False}
-        if self._may_announce and not self.status:
+        if self._may_announce and not (self.status or self._disconnected):
             self._may_announce = False
-            await self._writer.give(b"%c" % _LISTENING)
+            self._writer.put(b"%c" % _LISTENING, last=False, ending=False)  # The first part always has room.
         while not (self._complete or self._disconnected):
             await self._change()
         self._notice()
@@ -116,8 +109,7 @@ class Exchange:
 
         It reports whether the application has noticed that in time.
         """
-        self._disconnected = True
-        self._wake()
+        self._disconnect()
         with contextlib.suppress(TimeoutError):
             while not (self._noticed or self._complete):
                 # It starts again whenever a WebSocket's application receives an earlier message.
@@ -132,15 +124,22 @@ class Exchange:
         self._streams.add(stream)
 
     def close(self) -> None:
-        """Is called last.
+        """Is called when the request ends. To the tasks that the application has left, the client has disconnected.
 
         After a disconnect, it cancels the streams that the application has left open. A reference cycle may keep them
         alive.
         """
-        self._notice()
-        if self._disconnected and not self._complete:
+        abandoned = self._disconnected and not self._complete
+        self._noticed = True
+        self._disconnect()
+        if abandoned:
             for stream in self._streams or ():
                 stream.cancel()
+
+    def _disconnect(self) -> None:
+        self._disconnected = True
+        self._outbox.close()
+        self._wake()
 
     def _notice(self) -> None:
         """Records that the application needs no cancellation, because it knows of the disconnect or has returned."""
@@ -149,37 +148,51 @@ class Exchange:
 
     async def send(self, message: Mapping[str, Any]) -> None:
         """Handles a message from the application."""
+        if self._outbox.blocked:
+            await self._outbox.wait()
+        if self._handle(message):
+            await asyncio.sleep(0)  # A producer that never waits must not starve other requests or cancellations.
+
+    def _handle(self, message: Mapping[str, Any]) -> bool:
+        """Sends a message for which there is room. Like `_write`, it reports whether other tasks should run now."""
         kind = message["type"]
         if kind == "http.response.start" and not self.status:
             self._begin(message["status"], message.get("headers", ()))
-            if self._missing is None:  # a streamed response, whose first bytes may come much later
-                await self._write(b"", last=False)
-        elif kind == "http.response.body" and self.status:
+            # The first bytes of a streamed response may come much later.
+            return self._missing is None and self._write(b"", last=False)
+        if kind == "http.response.body" and self.status:
             body = message.get("body", b"")
-            if self._missing is not None:
-                self._missing -= len(body)
+            if self._missing is None:
+                return self._write(body, last=not message.get("more_body"))
             # A client may disconnect once it has Content-Length bytes. That must not cancel the application's remaining
             # work.
-            await self._write(body, last=not message.get("more_body") or self._missing == 0)
-        else:
-            raise RuntimeError(f"the ASGI message {message['type']!r} is not expected here")
+            self._missing -= len(body)
+            return self._write(body, last=not message.get("more_body") or self._missing <= 0)
+        raise RuntimeError(f"the ASGI message {kind!r} is not expected here")
 
     async def answer(self, status: int, content_type: bytes, body: bytes) -> None:
         """Sends a complete response as the last action of the call."""
-        self.status = status
-        self._head = b"%d\nContent-Type\n%b\nContent-Length\n%d" % (status, content_type, len(body))
-        await self._write(body, last=True, ending=True)
+        if self._outbox.blocked:
+            await self._outbox.wait()
+        if not self._begun:
+            self.status = status
+            self._head = b"%d\nContent-Type\n%b\nContent-Length\n%d" % (status, content_type, len(body))
+            self._write(body, last=True, ending=True)
 
     async def end(self) -> None:
         """Is called when the application has returned."""
+        if self._outbox.waiting:
+            await self._outbox.wait(for_room=False)
         if not (self._complete or self._disconnected):
             raise RuntimeError("the application returned before its response was complete")
 
     async def fail(self, status: int, text: str) -> None:
         """Responds with an error if nothing was sent yet.
 
-        Otherwise the proxy sees an incomplete response and aborts it.
+        Otherwise the proxy sees an incomplete response and aborts it, after the parts that already wait to be sent.
         """
+        if self._outbox.waiting:
+            await self._outbox.wait(for_room=False)
         if not self._begun:
             await self.answer(status, PLAIN_TEXT, text.encode())
 
@@ -203,27 +216,29 @@ class Exchange:
             lines += (name, value)
         self.status, self._head = status, b"\n".join(lines)
 
-    async def _write(self, body: bytes, *, last: bool, ending: bool = False) -> None:
+    def _write(self, body: bytes, *, last: bool, ending: bool = False) -> bool:
+        """Sends a part for which there is room, and reports whether the sender should let other tasks run now."""
         if self._complete or self._disconnected:
+            if last:
+                self._notice()
             # A producer that never waits must not block the event loop. But a cancellation should usually arrive inside
             # the producer, whose clean-up otherwise waits for the garbage collector.
             self._dropped += 1
-            if self._dropped % 64 == 0:
-                await asyncio.sleep(0)
-            if last:
-                self._notice()
-            return
+            return self._dropped % 64 == 0
         head = self._head
         flags = _LAST if last else 0
-        await self._writer.give(
+        crowds = self._writer.put(
             b"%c%b%b%b" % (flags | _HEAD, len(head).to_bytes(4), head, body) if head else b"%c%b" % (flags, body),
+            last=last,
             ending=ending,
         )
         self._head = b""
         self._begun = True
         if last:
             self._complete = True
+            self._outbox.close()
             self._wake()
+        return crowds
 
 
 class Socket(Exchange):
@@ -277,34 +292,32 @@ class Socket(Exchange):
             await self._change()
         return True
 
-    async def send(self, message: Mapping[str, Any]) -> None:
-        """Handles a message from the application."""
+    def _handle(self, message: Mapping[str, Any]) -> bool:
         kind = message["type"]
         accepted = self.status == 101
         if self._disconnected:
             self._notice()
-            raise ClientDisconnectedError("the client has closed the WebSocket")
+            raise ClientDisconnectedError("the WebSocket is closed")
         if kind == "websocket.accept" and not self.status:
             chosen = (
                 [(b"sec-websocket-protocol", message["subprotocol"].encode())] if message.get("subprotocol") else []
             )
             self._begin(101, [*chosen, *(message.get("headers") or ())])
-            await self._write(b"", last=False)
-        elif kind == "websocket.send" and accepted and not self._complete:
-            await self._write(
+            return self._write(b"", last=False)
+        if kind == "websocket.send" and accepted and not self._complete:
+            return self._write(
                 _BINARY + message["bytes"] if message.get("text") is None else _TEXT + message["text"].encode(),
                 last=False,
             )
-        elif kind == "websocket.close" and accepted:
+        if kind == "websocket.close" and accepted:
             self._close = self._close or message.get("code", 1000).to_bytes(2) + (message.get("reason") or "").encode()
-            await self._write(_CLOSE + self._close, last=True)
-        elif kind == "websocket.close" and not self.status:
+            return self._write(_CLOSE + self._close, last=True)
+        if kind == "websocket.close" and not self.status:
             self._begin(403, ())
-            await self._write(b"", last=True)
-        elif kind.startswith("websocket.http.") and not accepted:
-            await super().send({**message, "type": kind.removeprefix("websocket.")})
-        else:
-            raise RuntimeError(f"the ASGI message {kind!r} is not expected here")
+            return self._write(b"", last=True)
+        if kind.startswith("websocket.http.") and not accepted:
+            return super()._handle({**message, "type": kind.removeprefix("websocket.")})
+        raise RuntimeError(f"the ASGI message {kind!r} is not expected here")
 
     async def end(self) -> None:
         """Closes the socket, if neither side has."""

@@ -106,10 +106,12 @@ class Link:
         if kind == GOODBYE:
             self._miss(lambda attempt: attempt.number > number)
             return
+        if (attempt := self._attempts.get(number)) is None:  # The call has ended. The others share the connection.
+            return
         if payload and _frames.suits_the_node(payload):
-            self.unsuited.add(self._attempts[number].method)
+            self.unsuited.add(attempt.method)
         if kind == ITEM:
-            self._attempts[number].add(payload)
+            attempt.add(payload)
         elif kind == END:
             self._attempts.pop(number).settle(payload)
 

@@ -24,8 +24,9 @@ from mobula._library_api.display_names import label
 from mobula._library_api.local_tasks import LocalTask, LocalTasks
 from mobula._library_api.runtime import LINUX, process
 from mobula._library_api.values import Packed, pack, put_packed, unpack_args
-from mobula.serve import _asgi, _frames, _logs
+from mobula.serve import _frames, _logs
 from mobula.serve._frames import BODY, CALL, CANCEL, CREDIT, END, GOODBYE, HELLO, HTTP, ITEM, Connection, Poller
+from mobula.serve._outbox import Writer
 
 _PARTS_AHEAD = 16
 _PART_UNIT = 64 << 10
@@ -37,7 +38,7 @@ _ACCEPT_PAUSE_S = 1
 class Handlers(NamedTuple):
     """The methods of the replica that run requests."""
 
-    http: Callable[[bytes, bytes, _asgi.Writer], Awaitable[object]]
+    http: Callable[[bytes, bytes, Writer], Awaitable[object]]
     call: Callable[..., Awaitable[Any]]
     stream: Callable[..., AsyncGenerator[Any, None]]
 
@@ -220,13 +221,13 @@ class _Request:
         needs_reader: it has more to send, so the loss of its caller cancels it.
     """
 
-    __slots__ = ("_caller", "_credit", "_granted", "_http", "_number", "_turn", "needs_reader", "task")
+    __slots__ = ("_caller", "_credit", "_http", "_number", "_on_grant", "_turn", "needs_reader", "task")
 
     def __init__(self, caller: _Caller, number: int) -> None:
         self._caller = caller
         self._number = number
         self._credit = 0
-        self._granted: asyncio.Event | None = None
+        self._on_grant: Callable[[], object] | None = None
         self._turn = -1
         self._http = self.needs_reader = False
         self.task: LocalTask = None  # type: ignore[assignment]  # until it is started
@@ -253,21 +254,23 @@ class _Request:
         if not self._http and (before < 0 or self._credit < 0):
             self._caller.overdrawn += min(before, 0) - min(self._credit, 0)
 
-    def _is_full(self) -> bool:
-        return self._credit <= 0 and (self._http or self._caller.overdrawn >= _frames.SHARED_WINDOW)
+    def has_room(self) -> bool:
+        """Reports whether the caller can take another item."""
+        return self._credit > 0 or (not self._http and self._caller.overdrawn < _frames.SHARED_WINDOW)
+
+    def on_room(self, callback: Callable[[], object]) -> None:
+        """Calls back once, at the caller's next grant."""
+        self._on_grant = callback
 
     def grant(self, credit: int) -> None:
         self._add_credit(credit)
-        if self._granted is not None:
-            self._granted.set()
-            self._granted = None
+        if (callback := self._on_grant) is not None:
+            self._on_grant = None
+            callback()
 
-    async def give(self, item: bytes, *, ending: bool = False) -> None:
+    def put(self, item: bytes, *, last: bool, ending: bool) -> bool:
         """Sends a part of an HTTP response."""
-        last = _asgi.is_last(item)
-        if self._credit <= 0 or (not last and self._turn == self._caller.listener.turn):
-            await self._wait_for_room()
-        self._send(item, 1 + len(item) // _PART_UNIT, last=last)
+        return self._send(item, 1 + len(item) // _PART_UNIT, last=last)
 
     async def _call(self, keywords: list[str], arguments: bytes) -> bytes:
         return self._encode(pack(await _invoke(self._caller.listener.handlers.call, keywords, arguments)))
@@ -278,30 +281,33 @@ class _Request:
             async for item in items:
                 payload = self._encode(pack(item))
                 del item
-                crowds = self._turn == listener.turn
-                self._send(payload, _frames.item_cost(payload), last=False)
+                crowds = self._send(payload, _frames.item_cost(payload), last=False)
                 if self.task.cancelled:  # The method may have caught the cancellation.
                     await asyncio.sleep(0)
                     raise asyncio.CancelledError
-                if crowds or self._is_full():
+                if crowds or not self.has_room():
                     await self._wait_for_room()
         return b""
 
     async def _wait_for_room(self) -> None:
         await asyncio.sleep(0)  # A producer that never waits must not starve other requests, and must be cancellable.
-        while self._is_full():
-            self._granted = self._granted or asyncio.Event()
-            await self._granted.wait()
+        while not self.has_room():
+            granted = asyncio.Event()
+            self.on_room(granted.set)
+            await granted.wait()
 
-    def _send(self, payload: bytes, cost: int, *, last: bool) -> None:
+    def _send(self, payload: bytes, cost: int, *, last: bool) -> bool:
+        """Reports whether the request has now sent twice in this iteration of the event loop, and has more to send."""
         self._add_credit(-cost)
         self._caller.connection.send(ITEM, self._number, payload, requests=len(self._caller.requests))
         if last:
             self.needs_reader = False
-        else:
-            listener = self._caller.listener
-            self._turn = listener.turn
-            listener.note_write()
+            return False
+        listener = self._caller.listener
+        crowds = self._turn == listener.turn
+        self._turn = listener.turn
+        listener.note_write()
+        return crowds
 
     def _encode(self, packed: Packed) -> bytes:
         if _frames.fits_as_result(packed):

@@ -25,6 +25,7 @@ from mobula.serve._child_calls import ChildCalls
 from mobula.serve._context import ReplicaContext, ReplicaID, ReplicaRank, Request
 from mobula.serve._error_reporter import ErrorReporter
 from mobula.serve._listener import Handlers, Listener
+from mobula.serve._outbox import Writer
 from mobula.serve._specs import CALLS_MAX, Batching, DeploymentSpec
 from mobula.serve.exceptions import RayServeException, ReplicaUnavailableError
 
@@ -202,7 +203,7 @@ class ServeReplica:
         await self._http(head, body, StreamWriter())
         return ()
 
-    async def _http(self, head: bytes, body: bytes, writer: _asgi.Writer) -> None:
+    async def _http(self, head: bytes, body: bytes, writer: Writer) -> None:
         began = time.perf_counter()
         exchange = _asgi.begin(head, body, writer)
         scope = exchange.scope

@@ -16,6 +16,10 @@ from support.proc import PROC
 import mobula
 from mobula import serve
 
+THROUGH_THE_NODE = {"runtime_env": {"env_vars": {"MOBULA_SERVE_SOCKETS": "0"}}}
+PATHS = {"socket": {}, "node": THROUGH_THE_NODE}
+"""The actor options with which the requests of a replica take each of Serve's paths."""
+
 
 def new_events():
     """Returns an actor by which tests and replicas wait for each other."""

@@ -226,10 +226,11 @@ def test_a_callable_that_waits_for_the_disconnect_is_told_and_can_still_make_cal
         assert not await request.is_disconnected()
         # That has told the proxy that this request listens. Repeating it beyond the backpressure waits until the proxy
         # has read it.
-        writer = request.receive.__self__._writer
-        assert not request.receive.__self__._may_announce
+        exchange = request.receive.__self__
+        assert not exchange._may_announce
         for _ in range(40):
-            await writer.give(b"%c" % _asgi._LISTENING)
+            await exchange._outbox.wait()
+            exchange._writer.put(b"%c" % _asgi._LISTENING, last=False, ending=False)
         await events.set.remote("began")
         await events.set.remote((await request.receive())["type"])
 

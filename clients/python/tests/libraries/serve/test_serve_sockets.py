@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import numpy as np
 import pytest
 import requests
-from serving import asking, connect, new_events
+from serving import THROUGH_THE_NODE, asking, connect, new_events
 from support.eventually import eventually
 
 import mobula
@@ -25,8 +25,6 @@ from mobula.serve import _actors, _frames
 from mobula.serve.exceptions import RequestCancelledError
 
 pytestmark = pytest.mark.usefixtures("url")
-
-THROUGH_THE_NODE = {"runtime_env": {"env_vars": {"MOBULA_SERVE_SOCKETS": "0"}}}
 
 
 def caller_of(app):
