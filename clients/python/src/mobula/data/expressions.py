@@ -12,12 +12,12 @@ import inspect
 import operator
 import reprlib
 from collections.abc import Callable, Iterable, Sequence
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, Self
 
 from mobula._library_api.ray_options import refuse_attributes, unsupported
-from mobula.data._blocks import categories, columns, lists, tables
+from mobula.data._blocks import categories, columns, comparisons, constants, decimals, lists, tables
 from mobula.data._blocks.columns import Column
-from mobula.data._blocks.keys import normalized
 from mobula.data._blocks.tables import Block
 from mobula.data._engine import evaluation, shapes
 from mobula.data._engine.evaluation import Dependency, FewRows, Generated
@@ -77,7 +77,20 @@ def _evaluate(
         if any(map(_has_no_values, values)):
             return pa.nulls(len(block))
         kinds = " and ".join(str(value.type) for value in values)
-        raise TypeError(f"{text} cannot be computed for {kinds}{_advice_on_text(values)}") from error
+        raise TypeError(
+            f"{text} cannot be computed for {kinds}{_advice_on_text(values)}{_advice_on_zones(values)}"
+        ) from error
+    except OverflowError as error:
+        raise OverflowError(f"{text} cannot be computed: {error}") from None
+
+
+def _advice_on_zones(values: list[Column]) -> str:
+    """Returns the end of the error for times of which only some have a zone."""
+    if not all(pa.types.is_timestamp(value.type) for value in values):
+        return ""
+    if len(values) != 2 or (values[0].type.tz is None) == (values[1].type.tz is None):
+        return ""
+    return ". Only one side has a time zone. Give a datetime a tzinfo exactly if its column has a zone"
 
 
 def _advice_on_text(values: list[Column]) -> str:
@@ -113,14 +126,35 @@ def _operator(symbol: str, kernel: Kernel, reflected: bool = False) -> Callable[
     return method
 
 
+def _arithmetic(symbol: str, kernel: Callable[..., Column], reflected: bool = False) -> Callable[[Expr, object], Expr]:
+    return _operator(symbol, functools.partial(decimals.calculate, symbol, kernel), reflected)
+
+
 def _comparison(symbol: str, kernel: str) -> Callable[[Expr, object], Expr]:
     def method(self: Expr, other: object) -> Expr:
         text = f"({self!r} {symbol} {other!r})"
-        sides = [Expr(text, side.with_order) if isinstance(side, _Column) else side for side in (self, other)]
-        result = _call(text, functools.partial(categories.compare, text, kernel), sides)
+        if _has_too_many_digits(other):
+            result = _call(text, comparisons.compare_with_number, [self], kernel, other)
+        elif symbol in ("==", "!="):
+            result = _call(text, functools.partial(comparisons.compare, kernel), (self, other))
+            result._operation = symbol, self, other
+        else:
+            sides = [Expr(text, side.with_order) if isinstance(side, _Column) else side for side in (self, other)]
+            result = _call(text, functools.partial(comparisons.compare_in_order, text, kernel), sides)
         return result._with_shape(shapes.of_operator(symbol, self._shape, _shape_of(other)))
 
     return method
+
+
+def _has_too_many_digits(operand: object) -> bool:
+    """Reports whether an operand is a number that no type of Arrow holds."""
+    if not isinstance(operand, int | Decimal):
+        return False
+    try:
+        constants.scalar(operand)
+    except pa.ArrowInvalid:
+        return True
+    return False
 
 
 def _division(
@@ -129,7 +163,8 @@ def _division(
     def method(self: Expr, other: object) -> Expr:
         left, right = (other, self) if reflected else (self, other)
         text = f"({left!r} {symbol} {right!r})"
-        return _call(text, functools.partial(_divide_alike, text, kernel), (left, right))
+        divide = functools.partial(decimals.calculate, symbol, kernel)
+        return _call(text, functools.partial(_divide_alike, text, divide), (left, right))
 
     return method
 
@@ -175,6 +210,21 @@ def _add(left: Column, right: Column) -> Column:
     return pc.add_checked(left, right)
 
 
+def _subtract(left: Column, right: Column) -> Column:
+    return pc.subtract_checked(left, right)
+
+
+def _multiply(left: Column, right: Column) -> Column:
+    return pc.multiply_checked(left, right)
+
+
+def _cast(values: Column, *args: Any, **options: Any) -> Column:
+    result = pc.cast(values, *args, **options)
+    if pa.types.is_decimal(values.type) and pa.types.is_floating(result.type):
+        return decimals.to_floats(values).cast(result.type)
+    return result
+
+
 def _checked(kernel: str, *values: Column, **options: Any) -> Column:
     """Calls one of Arrow's functions so that integers raise an error instead of wrapping around.
 
@@ -208,13 +258,6 @@ def _remainder(left: Column, right: Column) -> Column:
 def _logical(kernel: str, *values: Column) -> Column:
     return pc.call_function(
         kernel, [value.cast(pa.bool_()) if pa.types.is_null(value.type) else value for value in values]
-    )
-
-
-def _is_in(values: Column, members: Column) -> Column:
-    members = members.cast(values.type) if pa.types.is_null(members.type) else members
-    return pc.is_in(
-        normalized(values.cast(members.type) if pa.types.is_null(values.type) else values), normalized(members)
     )
 
 
@@ -293,12 +336,12 @@ class Expr:
             "with each comparison in parentheses"
         )
 
-    __add__ = _operator("+", _add)
-    __radd__ = _operator("+", _add, True)
-    __sub__ = _operator("-", "subtract_checked")
-    __rsub__ = _operator("-", "subtract_checked", True)
-    __mul__ = _operator("*", "multiply_checked")
-    __rmul__ = _operator("*", "multiply_checked", True)
+    __add__ = _arithmetic("+", _add)
+    __radd__ = _arithmetic("+", _add, True)
+    __sub__ = _arithmetic("-", _subtract)
+    __rsub__ = _arithmetic("-", _subtract, True)
+    __mul__ = _arithmetic("*", _multiply)
+    __rmul__ = _arithmetic("*", _multiply, True)
     __truediv__ = _division("/", _divide)
     __rtruediv__ = _division("/", _divide, True)
     __floordiv__ = _division("//", _floor_divide)
@@ -311,8 +354,8 @@ class Expr:
     __le__ = _comparison("<=", "less_equal")
     __gt__ = _comparison(">", "greater")
     __ge__ = _comparison(">=", "greater_equal")
-    __eq__, __ne__ = _operator("==", "equal"), _operator("!=", "not_equal")  # type: ignore[assignment]
-    __pow__ = _operator("**", functools.partial(_checked, "power"))
+    __eq__, __ne__ = _comparison("==", "equal"), _comparison("!=", "not_equal")  # type: ignore[assignment]
+    __pow__ = _arithmetic("**", functools.partial(_checked, "power"))
     __invert__, is_null, is_not_null = map(_method, ("invert", "is_null", "is_valid"))
     ceil, floor, round, trunc, sign = map(_method, ("ceil", "floor", "round", "trunc", "sign"))
     exp, ln, log2, log10 = map(_method, ("exp", "ln", "log2", "log10"))
@@ -327,7 +370,7 @@ class Expr:
             >>> data.from_items(["3"]).with_column("half", col("item").cast("double") / 2).take_all()
             [{'item': '3', 'half': 1.5}]
         """
-        return _method("cast")(self, *args, **kwargs)
+        return _call(f"cast({', '.join(map(repr, (self, *args)))})", _cast, [self], *args, **kwargs)
 
     def power(self, other: object = None, *, exponent: object = None) -> Expr:
         """The value raised to a power, which has either name."""
@@ -368,7 +411,7 @@ class Expr:
             [{'id': 2}, {'id': 3}]
         """
         members = list(values)
-        result = _call(f"({self} in {reprlib.repr(members)})", _is_in, [self], pa.array(members))
+        result = _call(f"({self} in {reprlib.repr(members)})", comparisons.Members(members).contain, [self])
         return result._with_shape(shapes.of_membership(self._shape, members))
 
     def not_in(self, values: Iterable[object]) -> Expr:
@@ -608,7 +651,7 @@ def lit(value: object) -> Expr:
         >>> data.range(1).with_column("source", lit("web")).take_all()
         [{'id': 0, 'source': 'web'}]
     """
-    scalar = pa.scalar(value)
+    scalar = constants.scalar(value)
     return Expr(repr(value), lambda block: scalar)._with_shape(shapes.of_constant(value))
 
 
@@ -823,6 +866,8 @@ def _parsed(node: ast.expr) -> Expr:
             return col(ast.unparse(node))
         case ast.Constant(value):
             return lit(value)
+        case ast.UnaryOp(ast.USub(), ast.Constant(int() | float() as value)) if not isinstance(value, bool):
+            return lit(-value)
         case ast.UnaryOp(op, operand):
             return _operate(op, _parsed(operand))
         case ast.BinOp(left, op, right):

@@ -341,13 +341,14 @@ def test_the_condition_of_an_expression_holds_wherever_it_is_true(expr, expected
     assert str(expr._shape.if_true) == expected
 
 
-def test_bounds_rule_out_rows_only_if_arrow_would():
+def test_bounds_rule_out_rows_only_if_an_expression_would():
     def may_hold(operator, value, low, high):
         return conditions.may_hold(Comparison("a", operator, value), lambda name: Bounds(low, high))
 
     assert not may_hold(">", 5, 1, 5) and not may_hold("!=", 1, 1, 1) and not may_hold("in", (0, 9), 1, 5)
     assert may_hold("!=", 1.0, 1.0, 1.0)  # There may be a NaN.
-    assert may_hold("==", 2.0**53, 2**53 + 1, 2**53 + 1)
+    assert may_hold(">", 2.0**53, 2**53 + 1, 2**53 + 1) and not may_hold("==", 2.0**53, 2**53 + 1, 2**53 + 1)
+    assert may_hold("==", 0.1, *[float(np.float32(0.1))] * 2)  # The column may have floats of 32 bits.
     assert may_hold(">", datetime.date(2030, 1, 1), *[datetime.datetime(2024, 1, 1)] * 2)
     assert may_hold(">", "text", 1, 5)
 

@@ -14,7 +14,7 @@ from itertools import pairwise
 
 from mobula.data._blocks import columns
 from mobula.data._blocks.columns import Column
-from mobula.data._lazy import pa, pc
+from mobula.data._lazy import pa
 
 logger = logging.getLogger("mobula.data")
 
@@ -151,28 +151,3 @@ def ranks(name: str, values: Column) -> tuple[Column, Column]:
 def sort_key(name: str, values: Column) -> Column:
     """Returns plain values that have the order of a column."""
     return ranks(name, values)[0] if is_ordered(values.type) else columns.decoded(values)
-
-
-def compare(text: str, kernel: str, left: Column, right: Column) -> Column:
-    """Calls a comparison of Arrow, such as "less".
-
-    If one side has ordered categories, both sides are compared by that order.
-    """
-    ordered = [
-        side
-        for side in (left, right)
-        if is_ordered(side.type) and not isinstance(side, pa.Scalar) and side.null_count < len(side)
-    ]
-    plain = [side if isinstance(side, pa.Scalar) else columns.decoded(side) for side in (left, right)]
-    if not ordered:
-        return pc.call_function(kernel, plain)
-    categories = merged([each.cast(ordered[0].type.value_type) for each in lists_of(ordered)])
-    if categories is None:
-        raise TypeError(f"{text} compares ordered categories that have different orders")
-    places = [pc.index_in(side, categories) for side in plain]
-    if all(pc.is_null(side).equals(pc.is_null(place)) for side, place in zip(plain, places, strict=True)):
-        return pc.call_function(kernel, places)
-    # numbers or times in their own order
-    if pa.types.is_primitive(categories.type) and categories.equals(categories.sort()):
-        return pc.call_function(kernel, plain)
-    raise TypeError(f"{text} compares ordered categories with a value that is not one of them")

@@ -53,7 +53,7 @@ def to_lists(values: Any) -> Column:
     """
     if getattr(values, "dtype", None) == np.dtype(object):
         with contextlib.suppress(pa.ArrowException, OverflowError):
-            return _inferred(values, False)
+            return inferred(values, False)
     return to_arrow(values)
 
 
@@ -129,7 +129,7 @@ def _from_objects(values: list[Any], nan_is_null: bool = False) -> Column:
         if all(value is None or (isinstance(value, np.ndarray) and value.dtype.kind in "biuf") for value in values):
             return _from_arrays(values)
     try:
-        column = _inferred(values, nan_is_null)
+        column = inferred(values, nan_is_null)
     except (pa.ArrowException, OverflowError, TypeError, ValueError):
         return pickled(values)
     return pickled(values) if _is_coerced(column, values) else column
@@ -174,7 +174,7 @@ def _with_lists(value: Any, keeps_dtype: bool) -> Any:
     return [_with_lists(item, keeps_dtype) for item in value] if isinstance(value, list | tuple) else value
 
 
-def _inferred(values: Any, nan_is_null: bool) -> Column:
+def inferred(values: Any, nan_is_null: bool) -> Column:
     """Returns a column of the type that Arrow infers, except that times keep the nanoseconds of pandas."""
     column = pa.array(values, from_pandas=nan_is_null)
     finer = _in_nanoseconds(column.type)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from mobula.data._blocks import categories, columns, reduction, sorting, tables
+from mobula.data._blocks import categories, columns, decimals, reduction, sorting, tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.tables import Block
 from mobula.data._lazy import np, pa, pc
@@ -161,9 +161,7 @@ def _plain(values: Column) -> Column:
     values = columns.decoded(values)
     if isinstance(values.type, pa.BaseExtensionType) and not columns.special(values.type):
         return columns.whole(values).storage
-    if pa.types.is_decimal(values.type) and values.type.bit_width < 128:
-        return values.cast(pa.decimal128(values.type.precision, values.type.scale))
-    return values.cast(pa.float32()) if pa.types.is_float16(values.type) else values
+    return values.cast(pa.float32()) if pa.types.is_float16(values.type) else decimals.widened(values)
 
 
 def _comparable(values: Column) -> Column:

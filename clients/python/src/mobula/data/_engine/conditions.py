@@ -1,7 +1,7 @@
 """Simple conditions on columns, by which a source may skip rows that a later filter would drop.
 
 A condition has the meaning that it has in an expression. A comparison with null is not true. NaN is unequal to every
-value, and neither less nor greater than any.
+value, and neither less nor greater than any. `constants` has the rules for a constant whose type is not the column's.
 """
 
 from __future__ import annotations
@@ -10,11 +10,12 @@ import datetime
 import decimal
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import Any, Literal, TypeAlias
 
-Operator: TypeAlias = Literal["==", "!=", "<", "<=", ">", ">=", "in", "is_null", "is_not_null"]
+from mobula.data._blocks import constants
 
-_FLOAT32_EXACT_MAX = 2**24
+Operator: TypeAlias = Literal["==", "!=", "<", "<=", ">", ">=", "in", "is_null", "is_not_null"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,11 +135,13 @@ def _may_compare(operator: Operator, value: Any, bounds: Bounds) -> bool:
     if operator == "is_not_null" or not bounds.has_values:
         return bounds.has_values
     if operator == "in":
-        # If the column has floats, Arrow rounds the members to the column's type.
-        return isinstance(bounds.low, float) or any(_may_compare("==", each, bounds) for each in value)
-    low, high = bounds.low, bounds.high
-    if not (_compare_as_in_arrow(low, value) and _compare_as_in_arrow(high, value)):
+        return any(_may_compare("==", each, bounds) for each in value)
+    if not (_are_comparable(bounds.low, value) and _are_comparable(bounds.high, value)):
         return True
+    return any(_may_be_between(operator, each, bounds.low, bounds.high) for each in _meanings(value, bounds.low))
+
+
+def _may_be_between(operator: Operator, value: Any, low: Any, high: Any) -> bool:
     answers = {
         "==": low <= value <= high,
         "!=": isinstance(low, float) or not low == value == high,  # The bounds of floats say nothing about NaN.
@@ -150,8 +153,17 @@ def _may_compare(operator: Operator, value: Any, bounds: Bounds) -> bool:
     return bool(answers[operator])
 
 
-def _compare_as_in_arrow(bound: Any, value: Any) -> bool:
-    """Reports whether Python can compare two values, and gives the same result as Arrow."""
+def _meanings(value: Any, bound: Any) -> list[Any]:
+    """Returns the values that a constant may stand for in a column. A bound does not show the width of its floats."""
+    if isinstance(bound, float):
+        # The constant is not rounded if that gives zero or infinity.
+        exact = Fraction(value) if isinstance(value, decimal.Decimal) and value.is_finite() else value
+        return [exact, *(constants.rounded(value, bits) for bits in (16, 32, 64))]
+    return [constants.typed(value) if isinstance(bound, decimal.Decimal) and isinstance(value, float) else value]
+
+
+def _are_comparable(bound: Any, value: Any) -> bool:
+    """Reports whether Python can compare a bound with the `_meanings` of a constant, as an expression would."""
     kinds = {type(bound), type(value)}
     if bound is None or bound != bound:
         return False
@@ -160,6 +172,4 @@ def _compare_as_in_arrow(bound: Any, value: Any) -> bool:
         return (bound.tzinfo is None) == (value.tzinfo is None) and (
             bound.tzinfo is not value.tzinfo or bound.utcoffset() == value.utcoffset()
         )
-    if kinds == {int, float}:  # Arrow converts the integer to a float, which may have only 32 bits.
-        return bool(abs(bound if isinstance(bound, int) else value) <= _FLOAT32_EXACT_MAX)
-    return len(kinds) == 1 or kinds == {int, decimal.Decimal}
+    return len(kinds) == 1 or kinds <= {int, float, decimal.Decimal}

@@ -65,7 +65,9 @@ class _Reader:
         yield self._filtered(tables.empty(pa.schema(map(self.schema.field, self.needed()))))
 
     def _filtered(self, block: Block) -> Block:
-        return block if self.condition is None else block.filter(self.condition).select(self.names)
+        if self.condition is None:
+            return block
+        return block.filter(arrow_filters.fitted(self.condition, block.schema)).select(self.names)
 
 
 def _with_dictionaries(schema: pa.Schema, block: Block, encoded: Sequence[str]) -> pa.Schema:
