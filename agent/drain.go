@@ -28,7 +28,7 @@ func DrainOnSignal(cfg *Config, timeout time.Duration, end func(os.Signal)) (sto
 		defer cancel(nil)
 		defer time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) }).Stop()
 		log.Info("received SIGTERM: draining the node; another signal stops it", "timeout", timeout)
-		switch remaining, err := drain(ctx, dir); {
+		switch remaining, err := drain(ctx, dir, timeout); {
 		case errors.Is(context.Cause(ctx), context.DeadlineExceeded):
 			log.Warn("the drain has timed out", "remaining", strings.Join(remaining, "; "))
 		case err != nil && ctx.Err() == nil:
@@ -39,7 +39,7 @@ func DrainOnSignal(cfg *Config, timeout time.Duration, end func(os.Signal)) (sto
 
 // drain starts to drain the node in a directory, and waits until the node has stopped or ctx is done. It returns the
 // work that the node last reported, or an error if the drain does not start.
-func drain(ctx context.Context, dir string) (remaining []string, err error) {
+func drain(ctx context.Context, dir string, timeout time.Duration) (remaining []string, err error) {
 	c, err := Dial(ctx, dir)
 	if err != nil {
 		return nil, err
@@ -51,11 +51,13 @@ func drain(ctx context.Context, dir string) (remaining []string, err error) {
 	}
 	request := &mobulav1.DrainRequest{
 		NodeId: self.GetNode().GetRecord().GetRef().GetNodeId(), Reason: "it received SIGTERM",
+		TimeLeftNs: timeout.Nanoseconds(),
 	}
 	answer, err := c.Drain(ctx, request)
 	if err != nil {
 		return nil, err
 	}
+	request.TimeLeftNs = 0 // The later calls keep the limit.
 	// A node that loses its cluster stops without completing the drain, and must not start another epoch.
 	for runs := true; runs; {
 		select {

@@ -133,7 +133,11 @@ func (o *drainOptions) ask(
 ) (left bool, held []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	r, err := c.Drain(ctx, &mobulav1.DrainRequest{NodeId: ref.GetNodeId(), Reason: o.reason})
+	request := &mobulav1.DrainRequest{NodeId: ref.GetNodeId(), Reason: o.reason}
+	if !asked {
+		request.TimeLeftNs = o.timeout.Nanoseconds()
+	}
+	r, err := c.Drain(ctx, request)
 	if err == nil || !asked {
 		return false, r.GetHeld(), err
 	}

@@ -1089,8 +1089,10 @@ type NodeInfo struct {
 	RecordsOverBudget uint64 `protobuf:"varint,14,opt,name=records_over_budget,json=recordsOverBudget,proto3" json:"records_over_budget,omitempty"`
 	// The highest CommandResult.checkpoint_table_percent that its commits have got lately, or 0. It is set whenever store is.
 	CheckpointTablePercent uint32 `protobuf:"varint,20,opt,name=checkpoint_table_percent,json=checkpointTablePercent,proto3" json:"checkpoint_table_percent,omitempty"`
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// The time until the limit of its drain, in nanoseconds; 0 after that limit. It is set whenever store is, if the drain has a limit.
+	DrainTimeLeftNs *int64 `protobuf:"varint,21,opt,name=drain_time_left_ns,json=drainTimeLeftNs,proto3,oneof" json:"drain_time_left_ns,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NodeInfo) Reset() {
@@ -1224,6 +1226,13 @@ func (x *NodeInfo) GetRecordsOverBudget() uint64 {
 func (x *NodeInfo) GetCheckpointTablePercent() uint32 {
 	if x != nil {
 		return x.CheckpointTablePercent
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetDrainTimeLeftNs() int64 {
+	if x != nil && x.DrainTimeLeftNs != nil {
+		return *x.DrainTimeLeftNs
 	}
 	return 0
 }
@@ -5486,7 +5495,10 @@ type DrainRequest struct {
 	// The reason, as readable text; at most 256 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Stop the node now, even if it still has work.
-	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
+	Force bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
+	// How long the caller will still wait, in nanoseconds; 0 for no statement. The node does not enforce this limit. It lists the
+	// latest one, so that services can use the time and still end within it.
+	TimeLeftNs    int64 `protobuf:"varint,4,opt,name=time_left_ns,json=timeLeftNs,proto3" json:"time_left_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5540,6 +5552,13 @@ func (x *DrainRequest) GetForce() bool {
 		return x.Force
 	}
 	return false
+}
+
+func (x *DrainRequest) GetTimeLeftNs() int64 {
+	if x != nil {
+		return x.TimeLeftNs
+	}
+	return 0
 }
 
 // DrainResponse describes the remaining work of a draining node.
@@ -5711,7 +5730,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\tR\bspillDir\x12\x1d\n" +
 	"\n" +
 	"sent_bytes\x18\v \x01(\x04R\tsentBytes\x12%\n" +
-	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xe1\x04\n" +
+	"\x0ereceived_bytes\x18\f \x01(\x04R\rreceivedBytes\"\xaa\x05\n" +
 	"\bNodeInfo\x12-\n" +
 	"\x06record\x18\x01 \x01(\v2\x15.mobula.v1.NodeRecordR\x06record\x124\n" +
 	"\tresources\x18\x02 \x03(\v2\x16.mobula.v1.ResourceUseR\tresources\x12)\n" +
@@ -5728,8 +5747,10 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\bproblems\x18\f \x03(\v2\x16.mobula.v1.NodeProblemR\bproblems\x12.\n" +
 	"\x13lineage_over_budget\x18\r \x01(\x04R\x11lineageOverBudget\x12.\n" +
 	"\x13records_over_budget\x18\x0e \x01(\x04R\x11recordsOverBudget\x128\n" +
-	"\x18checkpoint_table_percent\x18\x14 \x01(\rR\x16checkpointTablePercentB\a\n" +
-	"\x05_busy\"\x8e\x01\n" +
+	"\x18checkpoint_table_percent\x18\x14 \x01(\rR\x16checkpointTablePercent\x120\n" +
+	"\x12drain_time_left_ns\x18\x15 \x01(\x03H\x01R\x0fdrainTimeLeftNs\x88\x01\x01B\a\n" +
+	"\x05_busyB\x15\n" +
+	"\x13_drain_time_left_ns\"\x8e\x01\n" +
 	"\vNodeProblem\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.mobula.v1.EventKindR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\"\n" +
@@ -6109,11 +6130,13 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"\atask_id\x18\x04 \x01(\fR\x06taskId\x12\x1a\n" +
 	"\bfunction\x18\x05 \x01(\tR\bfunction\x12\x19\n" +
 	"\bactor_id\x18\x06 \x01(\fR\aactorId\x12\x17\n" +
-	"\anode_id\x18\a \x01(\fR\x06nodeId\"U\n" +
+	"\anode_id\x18\a \x01(\fR\x06nodeId\"w\n" +
 	"\fDrainRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
-	"\x05force\x18\x03 \x01(\bR\x05force\"#\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\x12 \n" +
+	"\ftime_left_ns\x18\x04 \x01(\x03R\n" +
+	"timeLeftNs\"#\n" +
 	"\rDrainResponse\x12\x12\n" +
 	"\x04held\x18\x01 \x03(\tR\x04held\")\n" +
 	"\x0fShutdownRequest\x12\x16\n" +

@@ -56,10 +56,14 @@ func (s *Server) ListNodes(ctx context.Context, r *mobulav1.ListNodesRequest) (*
 	return resp, err
 }
 
-// addSettings adds the settings of this process to the node's own row.
+// addSettings adds the settings of this process, and the limit of its drain, to the node's own row.
 func (s *Server) addSettings(row *mobulav1.NodeInfo) {
 	if row != nil {
 		row.MetricsPort, row.ListingLimit = s.metricsPort, listlimit.FromEnvironment()
+		if limit := s.drainLimit.Load(); limit != nil &&
+			row.GetRecord().GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DRAINING {
+			row.DrainTimeLeftNs = new(max(0, time.Until(*limit).Nanoseconds()))
+		}
 	}
 }
 
@@ -137,6 +141,7 @@ func (n *Node) completeNodes(ctx context.Context, rows []*mobulav1.NodeInfo, clo
 		row.Resources, row.Store, row.Queued = own.Resources, own.Store, own.Queued
 		row.Busy, row.Drivers, row.Attempts = own.Busy, own.Drivers, own.Attempts
 		row.MetricsPort, row.ListingLimit, row.Problems = own.MetricsPort, own.ListingLimit, own.Problems
+		row.DrainTimeLeftNs = own.DrainTimeLeftNs
 		if clocks {
 			row.ClockAheadNs, err = p.clockAhead(ctx)
 		}

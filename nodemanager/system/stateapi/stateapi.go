@@ -108,7 +108,8 @@ type Server struct {
 
 	inspector   *Inspector
 	submissions submissionCache
-	metricsPort uint32 // written only before Attach
+	metricsPort uint32                    // written only before Attach
+	drainLimit  atomic.Pointer[time.Time] // nil unless a caller of Drain has stated a limit
 }
 
 // New returns a server that answers UNAVAILABLE until Attach is called.
@@ -208,6 +209,9 @@ func (s *Server) Drain(ctx context.Context, r *mobulav1.DrainRequest) (*mobulav1
 	if r.GetForce() {
 		s.cfg.Shutdown(cmp.Or(r.GetReason(), "it is drained by force"))
 		return new(mobulav1.DrainResponse), nil
+	}
+	if left := r.GetTimeLeftNs(); left > 0 {
+		s.drainLimit.Store(new(time.Now().Add(time.Duration(left))))
 	}
 	return n.Drain(ctx, cmp.Or(r.GetReason(), "it is drained"))
 }

@@ -229,7 +229,7 @@ class StoreUse(_message.Message):
     def __init__(self, capacity_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., object_bytes: _Optional[int] = ..., pinned_bytes: _Optional[int] = ..., segments: _Optional[int] = ..., objects: _Optional[int] = ..., waiting: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., spilled_bytes: _Optional[int] = ..., spill_dir: _Optional[str] = ..., sent_bytes: _Optional[int] = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class NodeInfo(_message.Message):
-    __slots__ = ("record", "resources", "store", "queued", "heard_ns", "clock_ahead_ns", "busy", "drivers", "attempts", "metrics_port", "listing_limit", "problems", "lineage_over_budget", "records_over_budget", "checkpoint_table_percent")
+    __slots__ = ("record", "resources", "store", "queued", "heard_ns", "clock_ahead_ns", "busy", "drivers", "attempts", "metrics_port", "listing_limit", "problems", "lineage_over_budget", "records_over_budget", "checkpoint_table_percent", "drain_time_left_ns")
     RECORD_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
     STORE_FIELD_NUMBER: _ClassVar[int]
@@ -245,6 +245,7 @@ class NodeInfo(_message.Message):
     LINEAGE_OVER_BUDGET_FIELD_NUMBER: _ClassVar[int]
     RECORDS_OVER_BUDGET_FIELD_NUMBER: _ClassVar[int]
     CHECKPOINT_TABLE_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_TIME_LEFT_NS_FIELD_NUMBER: _ClassVar[int]
     record: _controlplane_pb2.NodeRecord
     resources: _containers.RepeatedCompositeFieldContainer[ResourceUse]
     store: StoreUse
@@ -260,7 +261,8 @@ class NodeInfo(_message.Message):
     lineage_over_budget: int
     records_over_budget: int
     checkpoint_table_percent: int
-    def __init__(self, record: _Optional[_Union[_controlplane_pb2.NodeRecord, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[ResourceUse, _Mapping]]] = ..., store: _Optional[_Union[StoreUse, _Mapping]] = ..., queued: _Optional[int] = ..., heard_ns: _Optional[int] = ..., clock_ahead_ns: _Optional[int] = ..., busy: bool = ..., drivers: _Optional[int] = ..., attempts: _Optional[int] = ..., metrics_port: _Optional[int] = ..., listing_limit: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[NodeProblem, _Mapping]]] = ..., lineage_over_budget: _Optional[int] = ..., records_over_budget: _Optional[int] = ..., checkpoint_table_percent: _Optional[int] = ...) -> None: ...
+    drain_time_left_ns: int
+    def __init__(self, record: _Optional[_Union[_controlplane_pb2.NodeRecord, _Mapping]] = ..., resources: _Optional[_Iterable[_Union[ResourceUse, _Mapping]]] = ..., store: _Optional[_Union[StoreUse, _Mapping]] = ..., queued: _Optional[int] = ..., heard_ns: _Optional[int] = ..., clock_ahead_ns: _Optional[int] = ..., busy: bool = ..., drivers: _Optional[int] = ..., attempts: _Optional[int] = ..., metrics_port: _Optional[int] = ..., listing_limit: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[NodeProblem, _Mapping]]] = ..., lineage_over_budget: _Optional[int] = ..., records_over_budget: _Optional[int] = ..., checkpoint_table_percent: _Optional[int] = ..., drain_time_left_ns: _Optional[int] = ...) -> None: ...
 
 class NodeProblem(_message.Message):
     __slots__ = ("kind", "message", "since_unix_ns", "peer_id")
@@ -1048,14 +1050,16 @@ class ExplanationStep(_message.Message):
     def __init__(self, depth: _Optional[int] = ..., text: _Optional[str] = ..., reason: _Optional[_Union[WaitReason, str]] = ..., task_id: _Optional[bytes] = ..., function: _Optional[str] = ..., actor_id: _Optional[bytes] = ..., node_id: _Optional[bytes] = ...) -> None: ...
 
 class DrainRequest(_message.Message):
-    __slots__ = ("node_id", "reason", "force")
+    __slots__ = ("node_id", "reason", "force", "time_left_ns")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    TIME_LEFT_NS_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     reason: str
     force: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., reason: _Optional[str] = ..., force: bool = ...) -> None: ...
+    time_left_ns: int
+    def __init__(self, node_id: _Optional[bytes] = ..., reason: _Optional[str] = ..., force: bool = ..., time_left_ns: _Optional[int] = ...) -> None: ...
 
 class DrainResponse(_message.Message):
     __slots__ = ("held",)

@@ -12,7 +12,7 @@ from mobula._program import cluster
 from mobula._program.state import LIMIT_MAX, SCAN_MAX, Listing, StateApiException
 from mobula._session.ask import ask_state
 
-__all__ = ["StateApiException", "held_cpus", "live_nodes"]
+__all__ = ["StateApiException", "drain_limits", "held_cpus", "live_nodes"]
 
 
 class LiveNode(NamedTuple):
@@ -39,6 +39,16 @@ def live_nodes() -> Iterator[LiveNode]:
             free = cluster._quantities({use.name: use.free for use in info.resources}) | names
             labels = {"ray.io/node-id": node_id} | {label.name: label.value for label in record.labels}
             yield LiveNode(node_id, total, free, labels, is_head, is_draining)
+
+
+def drain_limits() -> dict[str, float]:
+    """Returns the seconds until the limit of each drain that has one, by node id. It asks every node."""
+    request = state_pb2.ListNodesRequest(limit=10_000, scope=state_pb2.SCOPE_CLUSTER, without_clocks=True)
+    return {
+        info.record.ref.node_id.hex(): info.drain_time_left_ns / 1e9
+        for info in ask_state("ListNodes", request, timeout=10).nodes
+        if info.HasField("drain_time_left_ns")
+    }
 
 
 class HeldCpus(NamedTuple):

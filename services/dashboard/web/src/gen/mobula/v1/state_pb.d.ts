@@ -475,6 +475,13 @@ export declare type NodeInfo = Message<"mobula.v1.NodeInfo"> & {
    * @generated from field: uint32 checkpoint_table_percent = 20;
    */
   checkpointTablePercent: number;
+
+  /**
+   * The time until the limit of its drain, in nanoseconds; 0 after that limit. It is set whenever store is, if the drain has a limit.
+   *
+   * @generated from field: optional int64 drain_time_left_ns = 21;
+   */
+  drainTimeLeftNs?: bigint | undefined;
 };
 
 /**
@@ -590,6 +597,13 @@ export declare type NodeInfoJson = {
    * @generated from field: uint32 checkpoint_table_percent = 20;
    */
   checkpointTablePercent?: number;
+
+  /**
+   * The time until the limit of its drain, in nanoseconds; 0 after that limit. It is set whenever store is, if the drain has a limit.
+   *
+   * @generated from field: optional int64 drain_time_left_ns = 21;
+   */
+  drainTimeLeftNs?: string;
 };
 
 /**
@@ -5478,6 +5492,14 @@ export declare type DrainRequest = Message<"mobula.v1.DrainRequest"> & {
    * @generated from field: bool force = 3;
    */
   force: boolean;
+
+  /**
+   * How long the caller will still wait, in nanoseconds; 0 for no statement. The node does not enforce this limit. It lists the
+   * latest one, so that services can use the time and still end within it.
+   *
+   * @generated from field: int64 time_left_ns = 4;
+   */
+  timeLeftNs: bigint;
 };
 
 /**
@@ -5506,6 +5528,14 @@ export declare type DrainRequestJson = {
    * @generated from field: bool force = 3;
    */
   force?: boolean;
+
+  /**
+   * How long the caller will still wait, in nanoseconds; 0 for no statement. The node does not enforce this limit. It lists the
+   * latest one, so that services can use the time and still end within it.
+   *
+   * @generated from field: int64 time_left_ns = 4;
+   */
+  timeLeftNs?: string;
 };
 
 /**
