@@ -28,11 +28,16 @@ func (p *Pool[R]) followAssigned() {
 			active[m.id] = m
 		}
 	}
-	p.running = nil
+	p.running, p.near, p.far = nil, nil, nil
 	for _, id := range p.spec.Assigned {
 		switch m := active[id]; {
 		case m != nil && m.phase == running:
 			p.running = append(p.running, m)
+			if slices.Contains(p.spec.Near, id) {
+				p.near = append(p.near, m)
+			} else {
+				p.far = append(p.far, m)
+			}
 		case m == nil && !done && !p.closed:
 			p.launch(Place{ID: id, Retry: lost[id]})
 		}

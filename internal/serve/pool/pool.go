@@ -65,6 +65,8 @@ type Config struct {
 	// Assigned lists the replicas of an assigned pool, which only routes requests; see assigned.go. It is nil for a
 	// pool that starts its own.
 	Assigned []string
+	// Near lists the assigned replicas on the pool's own node. They get the requests for which they have room.
+	Near []string
 	// Failure says why the owner of an assigned pool cannot start any replica. Requests are then refused instead of
 	// queued.
 	Failure string
@@ -94,7 +96,9 @@ type Pool[R Replica] struct {
 	target   int
 	members  []*member[R]
 	running  []*member[R] // the members that take requests, oldest first
-	turn     int          // the index at which the search for the least busy member begins
+	near     []*member[R] // those of running that Config.Near names
+	far      []*member[R] // the others, in an assigned pool
+	turn     uint64       // counts the assigned requests, so that equally busy members take turns
 	queue    list.List    // of *waiter[R]
 	ongoing  int
 	external float64 // load that does not pass through this pool

@@ -3,7 +3,7 @@ package pool
 import (
 	"context"
 	"fmt"
-	"hash/crc32"
+	"sync/atomic"
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/telemetry"
@@ -41,6 +41,14 @@ type waiter[R Replica] struct {
 // Do waits for a replica with a free slot, holds the slot while call runs, and returns the error of call. Requests with
 // the same non-empty affinity go to the same replica whenever it has a free slot.
 func (p *Pool[R]) Do(ctx context.Context, affinity string, call func(R) (Outcome, error)) error {
+	return p.DoAndRelease(ctx, affinity, func(r R, _ func()) (Outcome, error) { return call(r) })
+}
+
+// DoAndRelease is like Do for a call that may go on after its replica has finished. The call may then free the slot
+// with release, from any goroutine.
+func (p *Pool[R]) DoAndRelease(
+	ctx context.Context, affinity string, call func(replica R, release func()) (Outcome, error),
+) error {
 	for misses := 0; ; misses++ {
 		m, err := p.acquire(ctx, affinity, misses > 0)
 		if err != nil {
@@ -52,9 +60,15 @@ func (p *Pool[R]) Do(ctx context.Context, affinity string, call func(R) (Outcome
 	}
 }
 
-func (p *Pool[R]) use(m *member[R], call func(R) (Outcome, error)) (Outcome, error) {
-	defer p.release(m)
-	outcome, err := call(m.replica)
+func (p *Pool[R]) use(m *member[R], call func(R, func()) (Outcome, error)) (Outcome, error) {
+	var released atomic.Bool
+	release := func() {
+		if !released.Swap(true) {
+			p.release(m)
+		}
+	}
+	defer release()
+	outcome, err := call(m.replica, release)
 	if outcome == Died || outcome == Missed {
 		p.lose(m)
 	}
@@ -108,44 +122,8 @@ func (p *Pool[R]) release(m *member[R]) {
 	p.loadChanged()
 }
 
-// take assigns a request to the best member with a free slot, if there is one. The caller holds mu, as it does for all
-// methods below.
-func (p *Pool[R]) take(affinity string) *member[R] {
-	n := len(p.running)
-	var best *member[R]
-	if affinity != "" {
-		best = p.preferred(crc32.ChecksumIEEE([]byte(affinity)))
-	}
-	if best == nil || best.ongoing >= p.spec.MaxOngoing {
-		for i := range n {
-			if m := p.running[(p.turn+i)%n]; !m.silent && (best == nil || m.ongoing < best.ongoing) {
-				best = m
-			}
-		}
-	}
-	if best == nil || best.ongoing >= p.spec.MaxOngoing {
-		return nil
-	}
-	p.turn = (p.turn + 1) % n
-	best.ongoing++
-	p.ongoing++
-	return best
-}
-
-// preferred returns the member with the highest score for a key, or nil if all are silent. With such rendezvous
-// hashing, a member that comes or goes moves only its own keys. Python's handles compute the same scores.
-func (p *Pool[R]) preferred(key uint32) (best *member[R]) {
-	var highest uint32
-	for _, m := range p.running {
-		x := (m.hash ^ key) * 0x9e3779b1
-		if score := (x ^ x>>15) * 0x85ebca6b; !m.silent && (best == nil || score > highest) {
-			best, highest = m, score
-		}
-	}
-	return best
-}
-
-// silentSlots counts the free slots of silent members. The queue holds that many more requests.
+// silentSlots counts the free slots of silent members. The queue holds that many more requests. The caller holds
+// mu, as it does for all methods below.
 func (p *Pool[R]) silentSlots() (slots int) {
 	for _, m := range p.running {
 		if m.silent {
