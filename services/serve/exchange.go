@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
+	"strconv"
 	"sync"
 	"time"
 
@@ -15,29 +16,34 @@ import (
 )
 
 // httpCall is a request at a replica. It may continue after the response, for example for the background tasks of a web
-// framework. Only the handler's goroutine uses it.
+// framework. It puts the parts of the response into the exchange's queue. Only the handler's goroutine finishes it.
 type httpCall interface {
-	// parts ends with a part that is the last or has an error.
-	parts() <-chan link.Part
-	// consumed is called for each part that is not the last.
+	// consumed is called for each part that is not the last, unless the queue has consumed it on arrival.
 	consumed(p link.Part)
 	// context is for the calls that concern this request. It outlives the client's connection.
 	context() context.Context
 	cancel()
-	// finish discards the remaining parts. It may be called repeatedly.
+	// finish lets the replica send the remaining parts without a reader. It may be called repeatedly.
 	finish()
 }
 
+// readAhead lets a call send the rest of its response without waiting for the client.
+func readAhead(c httpCall, parts *partQueue) {
+	for _, p := range parts.readAhead() {
+		c.consumed(p)
+	}
+}
+
 // open decodes a part that has arrived.
-func open(c httpCall, raw link.Part) part {
+func open(c httpCall, raw queuedPart) part {
 	if raw.Err != nil {
 		return part{err: raw.Err}
 	}
 	p, err := decodePart(raw.Data)
 	if p.err = err; err != nil {
 		c.cancel()
-	} else if !p.last {
-		c.consumed(raw)
+	} else if !p.last && !raw.credited {
+		c.consumed(raw.Part)
 	}
 	return p
 }
@@ -48,35 +54,39 @@ type exchange struct {
 	r          *http.Request
 	key        string // identifies the exchange to the replica
 	head, body []byte
+	unsent     *budget
 
 	to        *replica
-	status    int  // that the application has sent, or 0
-	begun     bool // the application has sent its status
-	listening bool // the application has asked whether the client has disconnected
+	parts     *partQueue // of the attempt at that replica
+	status    int        // that the application has sent, or 0
+	begun     bool       // the application has sent its status
+	listening bool       // the application has asked whether the client has disconnected
 }
 
-func newExchange(w *proxy.Response, r *http.Request, heads *headEncoder, prefix string, body []byte) *exchange {
+func (s *server) newExchange(w *proxy.Response, r *http.Request, prefix string, body []byte) *exchange {
 	const name = "X-Request-Id"
 	if r.Header.Get(name) == "" {
 		r.Header.Set(name, rand.Text())
 	}
 	id := r.Header.Get(name)
 	w.Header().Set(name, id)
-	head, key := heads.encode(r, id, prefix)
-	return &exchange{w: w, r: r, key: key, head: head, body: body}
+	head, key := s.heads.encode(r, id, prefix)
+	return &exchange{w: w, r: r, key: key, head: head, body: body, unsent: &s.unsent}
 }
 
-// run sends the request to a replica, and returns when the response is written or the client has disconnected.
-func (x *exchange) run(to *replica) (pool.Outcome, error) {
+// run sends the request to a replica, and returns when the response is written or the client has disconnected. It calls
+// release earlier, when the proxy has the whole response.
+func (x *exchange) run(to *replica, release func()) (pool.Outcome, error) {
 	if outcome, err := to.admit(x.r.Context()); err != nil {
 		return outcome, err
 	}
-	x.to = to
+	x.to, x.parts = to, newPartQueue(x.unsent, release)
 	c := x.startOnLink()
 	if c == nil {
 		c = x.startOnActor()
 	}
 	defer c.finish()
+	defer x.parts.close()
 	err := x.respond(c)
 	outcome := outcomeOf(err)
 	if outcome == pool.Missed && x.begun {
@@ -104,14 +114,17 @@ func outcomeOf(err error) pool.Outcome {
 // respond writes the parts of the response as they arrive.
 func (x *exchange) respond(c httpCall) error {
 	for {
-		var p part
 		select {
-		case raw := <-c.parts():
-			p = open(c, raw)
+		case <-x.parts.ready:
 		case <-x.r.Context().Done():
 			x.abandon(c)
 			return context.Cause(x.r.Context())
 		}
+		raw, found := x.parts.next()
+		if !found {
+			continue
+		}
+		p := open(c, raw)
 		switch {
 		case p.err != nil:
 			if x.begun {
@@ -131,15 +144,18 @@ func (x *exchange) respond(c httpCall) error {
 				return x.relay(c)
 			}
 			if !p.last {
-				keepLengthUnknown(x.w.Header())
+				x.prepareForMore(c)
 			}
 			x.w.WriteHeader(p.status)
 		}
 		_, err := x.w.Write(p.body)
+		if errors.Is(err, http.ErrContentLength) {
+			_ = x.w.Flush() // As after any other failure of the application.
+		}
 		if p.last {
 			return err
 		}
-		if err == nil && len(c.parts()) == 0 { // Parts that have arrived together take one write.
+		if err == nil && x.parts.empty() { // Parts that have arrived together take one write.
 			err = x.w.Flush()
 		}
 		if err != nil {
@@ -149,10 +165,15 @@ func (x *exchange) respond(c httpCall) error {
 	}
 }
 
-// keepLengthUnknown keeps net/http from adding a Content-Length to a stream that ends before the first flush.
-func keepLengthUnknown(header http.Header) {
+// prepareForMore is called before the head of a response that has further parts. A response of a known length is read
+// ahead, so that a slow download of a file does not hold the replica. Any other follows its client, because it may
+// never end.
+func (x *exchange) prepareForMore(c httpCall) {
+	header := x.w.Header()
 	if _, known := header["Content-Length"]; !known {
-		header["Content-Length"] = nil
+		header["Content-Length"] = nil // Otherwise net/http adds one to a stream that ends before the first flush.
+	} else if n, err := strconv.ParseInt(header.Get("Content-Length"), 10, 64); err == nil && n <= readAheadMax {
+		readAhead(c, x.parts)
 	}
 }
 
@@ -192,7 +213,11 @@ func (x *exchange) relay(c httpCall) error {
 		case payload := <-closed:
 			x.disconnect(c, payload)
 			return nil
-		case raw := <-c.parts():
+		case <-x.parts.ready:
+			raw, found := x.parts.next()
+			if !found {
+				continue
+			}
 			p := open(c, raw)
 			if p.err != nil {
 				return p.err
@@ -232,6 +257,7 @@ func (x *exchange) deliver(ctx context.Context, op socket.Opcode, payload []byte
 // disconnect tells the application that its client has disconnected, and cancels the call if the application takes no
 // notice. It discards the remaining parts, so that the application is not blocked in a send.
 func (x *exchange) disconnect(c httpCall, closePayload []byte) {
+	x.parts.close()
 	c.finish()
 	// An error also means that it took no notice.
 	if noticed, _ := x.deliver(c.context(), socket.Close, closePayload); !noticed {

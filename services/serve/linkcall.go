@@ -27,14 +27,12 @@ func (x *exchange) startOnLink() httpCall {
 	if baggage := telemetry.InjectBaggage(ctx); traceparent != "" || baggage != "" {
 		trace = traceparent + "\n" + tracestate + "\n" + baggage
 	}
-	request := l.Start(trace, x.head, x.body)
+	request := l.Start(trace, x.head, x.body, x.parts)
 	if request == nil {
 		return nil
 	}
 	return &linkCall{ctx: ctx, request: request}
 }
-
-func (c *linkCall) parts() <-chan link.Part { return c.request.Parts() }
 
 func (c *linkCall) consumed(p link.Part) { c.request.Consumed(p) }
 

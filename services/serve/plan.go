@@ -19,8 +19,10 @@ import (
 
 // plan is the controller's desired state.
 type plan struct {
+	Finish      bool // it is no plan, but the order to close the port and to exit after the open requests
 	Serial      int
-	Draining    bool // whether the proxy's node is leaving the cluster
+	Draining    bool     // whether the proxy's node is leaving the cluster
+	Near        []string // the ids of the replicas that this proxy prefers
 	Deployments map[string]struct {
 		pool.Config
 		Lost uint64  // replicas that the controller has found dead or unhealthy
@@ -51,6 +53,7 @@ func (s *server) apply(ctx context.Context, p plan, start starter) {
 	s.serial = p.Serial
 	counts := make(map[string]func() pool.Counts, len(p.Deployments))
 	for name, wanted := range p.Deployments {
+		wanted.Near = p.Near
 		spec := pool.Spec[*replica]{Config: wanted.Config, Start: func(
 			ctx context.Context, at pool.Place,
 		) (*replica, error) {
@@ -139,8 +142,8 @@ func (s *server) split(prefix string, traffic map[string]float64) proxy.Handler 
 			point = crc32.ChecksumIEEE([]byte(key))
 		}
 		i, _ := slices.BinarySearch(ends, sum*(float64(point)/math.MaxUint32))
-		x, began := newExchange(w, r, s.heads, prefix, body), time.Now()
-		err := targets[i].pool.Do(r.Context(), cmp.Or(modelOf(r), s.sessions.of(r)), x.run)
+		x, began := s.newExchange(w, r, prefix, body), time.Now()
+		err := targets[i].pool.DoAndRelease(r.Context(), cmp.Or(modelOf(r), s.sessions.of(r)), x.run)
 		targets[i].traffic.add(r.Context(), began, x.status, err)
 		return err
 	}

@@ -50,6 +50,7 @@ type server struct {
 	proxy      *proxy.Proxy
 	heads      *headEncoder
 	sessions   sessionHeader
+	unsent     budget        // see partQueue
 	news       chan struct{} // has an element when a report is due
 	background sync.WaitGroup
 
@@ -83,7 +84,7 @@ func Run(ctx context.Context, c Config) error {
 	defer stop()
 	s := &server{
 		proxy: p, heads: newHeadEncoder(c), sessions: newSessionHeader(c.SessionHeader),
-		news: make(chan struct{}, 1), deployments: map[string]*deployment{},
+		news: make(chan struct{}, 1), deployments: map[string]*deployment{}, unsent: budget{limit: unsentMax},
 	}
 	if c.Controller != "" {
 		return s.followController(ctx, c)

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net"
 	"os"
 	"strings"
@@ -111,10 +110,10 @@ func (l *Link) closeIfDone() {
 }
 
 // Start sends a request. It returns nil if the link is retired or broken, and the replica then never gets the request.
-// trace is empty, or has the lines traceparent, tracestate and baggage. The caller must not change body. It must read
-// the parts to their end, or call Discard.
-func (l *Link) Start(trace string, head, body []byte) *Request {
-	r := &Request{link: l, parts: make(chan Part, window+1)}
+// trace is empty, or has the lines traceparent, tracestate and baggage. The caller must not change body. It must
+// consume the parts to their end, or call Discard.
+func (l *Link) Start(trace string, head, body []byte, to Receiver) *Request {
+	r := &Request{link: l, receiver: to, credit: window}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.retired {
@@ -193,74 +192,16 @@ func (l *Link) handle(kind byte, number uint64, payload []byte) {
 	case r == nil: // The request has ended.
 	case kind == kindEnd:
 		r.end(Part{Err: ErrUnfinished})
-	case kind != kindItem || len(payload) == 0 || len(r.parts) >= window:
+	case kind != kindItem || len(payload) == 0 || r.credit <= 0:
 		r.end(Part{Err: ErrInvalid})
 		l.out.send(kindCancel, number)
-	case payload[0]&flagLast != 0:
+	case Part{Data: payload}.Last():
 		r.end(Part{Data: payload})
 	case !r.discards:
-		r.parts <- Part{Data: payload}
+		p := Part{Data: payload}
+		if r.credit -= p.units(); r.receiver.Receive(p) {
+			r.consume(p)
+		}
 	}
 	l.closeIfDone()
-}
-
-// Part is a part of a response, or the reason why no further part comes.
-type Part struct {
-	Data []byte
-	Err  error
-}
-
-// Request is a request that was sent. Only one goroutine may call Consumed.
-type Request struct {
-	link       *Link
-	number     uint64
-	completeAt uint64    // The replica cannot have the request until this many bytes are written.
-	parts      chan Part // has room for the window and an error, so a send never blocks
-	discards   bool
-	unreported uint64 // the units that were consumed
-}
-
-// Parts gives the parts of the response. It ends with the last part or with an error.
-func (r *Request) Parts() <-chan Part { return r.parts }
-
-// Consumed lets the replica send more, in place of a part that is not the last.
-func (r *Request) Consumed(p Part) {
-	if r.unreported += 1 + uint64(len(p.Data))/partUnit; r.unreported >= window/2 {
-		r.link.mu.Lock()
-		defer r.link.mu.Unlock()
-		r.grant(r.unreported)
-		r.unreported = 0
-	}
-}
-
-// Discard drops all further parts, so that the replica never waits for a reader.
-func (r *Request) Discard() {
-	r.link.mu.Lock()
-	defer r.link.mu.Unlock()
-	if r.link.requests[r.number] != nil {
-		r.discards = true
-		for len(r.parts) > 0 {
-			<-r.parts
-		}
-		r.grant(math.MaxInt64)
-	}
-}
-
-// Cancel asks the replica to cancel the request.
-func (r *Request) Cancel() {
-	r.link.mu.Lock()
-	defer r.link.mu.Unlock()
-	r.link.out.send(kindCancel, r.number)
-}
-
-// grant and end need the link's lock.
-func (r *Request) grant(units uint64) {
-	if r.link.requests[r.number] != nil {
-		r.link.out.send(kindCredit, r.number, binary.LittleEndian.AppendUint64(nil, units))
-	}
-}
-
-func (r *Request) end(last Part) {
-	delete(r.link.requests, r.number)
-	r.parts <- last
 }

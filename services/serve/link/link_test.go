@@ -62,9 +62,22 @@ func (r *replica) expect(wantKind byte, wantNumber uint64, want []byte) {
 	}
 }
 
+// inbox is a receiver that consumes nothing by itself.
+type inbox chan Part
+
+func (in inbox) Receive(p Part) bool {
+	in <- p
+	return false
+}
+
+func partsOf(r *Request) inbox {
+	in, _ := r.receiver.(inbox)
+	return in
+}
+
 func expectError(t *testing.T, r *Request, want error) {
 	t.Helper()
-	if p := <-r.Parts(); !errors.Is(p.Err, want) {
+	if p := <-partsOf(r); !errors.Is(p.Err, want) {
 		t.Errorf("request %d gives %q and %v, want %v", r.number, p.Data, p.Err, want)
 	}
 }
@@ -72,14 +85,14 @@ func expectError(t *testing.T, r *Request, want error) {
 func TestOnlyARequestThatTheReplicaCannotHaveReadMayRunElsewhere(t *testing.T) {
 	t.Parallel()
 	l, r := connect(t)
-	sent := l.Start("", []byte("head"), nil)
-	cutOff := l.Start("", []byte("head"), make([]byte, 64<<20)) // more than a socket holds
-	behind := l.Start("", []byte("head"), nil)
+	sent := l.Start("", []byte("head"), nil, make(inbox, 2*window))
+	cutOff := l.Start("", []byte("head"), make([]byte, 64<<20), make(inbox, 2*window)) // more than a socket holds
+	behind := l.Start("", []byte("head"), nil, make(inbox, 2*window))
 	_ = r.conn.Close()
 	expectError(t, sent, ErrLost)
 	expectError(t, cutOff, ErrNotStarted)
 	expectError(t, behind, ErrNotStarted)
-	if l.Open() || l.Start("", nil, nil) != nil {
+	if l.Open() || l.Start("", nil, nil, make(inbox, 2*window)) != nil {
 		t.Error("a closed link takes requests")
 	}
 }
@@ -88,14 +101,24 @@ func TestAfterGoodbyeTheStartedRequestsFinishAndTheLinkCloses(t *testing.T) {
 	t.Parallel()
 	l, r := connect(t)
 	body := bytes.Repeat([]byte("body"), 1<<18)
-	started, refused := l.Start("trace", []byte("first"), body), l.Start("", []byte("second"), nil)
+	started, refused := l.Start(
+		"trace",
+		[]byte("first"),
+		body,
+		make(inbox, 2*window),
+	), l.Start(
+		"",
+		[]byte("second"),
+		nil,
+		make(inbox, 2*window),
+	)
 	r.expect(kindBody, 1, body)
 	r.expect(kindHTTP, 1, []byte("trace\x00first"))
 	r.expect(kindHTTP, 2, []byte("\x00second"))
 	r.send(kindGoodbye, 1)
 	expectError(t, refused, ErrNotStarted)
 	r.send(kindItem, 1, append([]byte{flagLast}, body...)...)
-	if p := <-started.Parts(); p.Err != nil || !bytes.Equal(p.Data[1:], body) {
+	if p := <-partsOf(started); p.Err != nil || !bytes.Equal(p.Data[1:], body) {
 		t.Errorf("the started request gives %d bytes and %v", len(p.Data), p.Err)
 	}
 	if _, _, _, err := readFrame(r.in); err == nil {
@@ -106,11 +129,11 @@ func TestAfterGoodbyeTheStartedRequestsFinishAndTheLinkCloses(t *testing.T) {
 func TestAReplicaGetsCreditForWhatWasConsumedAndMustKeepToIt(t *testing.T) {
 	t.Parallel()
 	l, r := connect(t)
-	request := l.Start("", nil, nil)
+	request := l.Start("", nil, nil, make(inbox, 2*window))
 	r.expect(kindHTTP, 1, []byte{0})
 	for range window / 2 {
 		r.send(kindItem, 1, 0)
-		request.Consumed(<-request.Parts())
+		request.Consumed(<-partsOf(request))
 	}
 	r.expect(kindCredit, 1, binary.LittleEndian.AppendUint64(nil, window/2))
 	request.Cancel()
@@ -128,8 +151,8 @@ func TestAReplicaGetsCreditForWhatWasConsumedAndMustKeepToIt(t *testing.T) {
 func TestAnInvalidFrameFailsOnlyItsOwnRequest(t *testing.T) {
 	t.Parallel()
 	l, r := connect(t)
-	finished, empty := l.Start("", nil, nil), l.Start("", nil, nil)
-	unknownKind, other := l.Start("", nil, nil), l.Start("", nil, nil)
+	finished, empty := l.Start("", nil, nil, make(inbox, 2*window)), l.Start("", nil, nil, make(inbox, 2*window))
+	unknownKind, other := l.Start("", nil, nil, make(inbox, 2*window)), l.Start("", nil, nil, make(inbox, 2*window))
 	r.send(kindItem, finished.number, flagLast)
 	r.send(kindItem, finished.number, 0)
 	r.send(kindEnd, finished.number)

@@ -99,10 +99,14 @@ class Exchange:
         if self._may_announce and not (self.status or self._disconnected):
             self._may_announce = False
             self._writer.put(b"%c" % _LISTENING, last=False, ending=False)  # The first part always has room.
-        while not (self._complete or self._disconnected):
-            await self._change()
+        await self.answered()
         self._notice()
         return {"type": "http.disconnect"}
+
+    async def answered(self) -> None:
+        """Returns when no further part will be sent."""
+        while not (self._complete or self._disconnected):
+            await self._change()
 
     async def deliver(self, message: bytes) -> bool:
         """Handles the proxy's message that the client has disconnected.

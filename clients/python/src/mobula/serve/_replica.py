@@ -143,8 +143,8 @@ class _RequestScope:
 class ServeReplica:
     """One replica.
 
-    The controller calls `build` and the methods after it. Handles call `call` and `stream`. The proxy calls `http` and
-    `deliver`. Both call `ping`. Those on the same node send their requests to the listener instead.
+    The controller calls `build` and the methods after it. Handles call `call` and `stream`. The proxy calls `http`,
+    `deliver` and `answered`. Both call `ping`. Those on the same node send their requests to the listener instead.
     """
 
     def __init__(self, spec: DeploymentSpec, replica_id: str, refs: object = None) -> None:
@@ -252,6 +252,11 @@ class ServeReplica:
         """
         exchange = self._exchanges.get(key)
         return exchange is not None and await exchange.deliver(message)
+
+    async def answered(self, key: str) -> None:
+        """Returns when a request will send no further part."""
+        if (exchange := self._exchanges.get(key)) is not None:
+            await exchange.answered()
 
     async def _answer(self, exchange: _asgi.Exchange, body: bytes) -> None:
         from mobula.serve import _requests
@@ -375,6 +380,10 @@ class ServeReplica:
         if not self._ended.is_set() and hasattr(self._served, "check_health"):
             await resolved(self._served.check_health())
 
+    async def is_busy(self) -> bool:
+        """Reports whether a request is unfinished, or a caller has not yet got its outcome."""
+        return self._limiter.requests > 0 or not (self._listener is None or self._listener.idle)
+
     async def stop(self, grace_s: float) -> None:
         """Finishes all requests, including those that handles send before they learn of the stop.
 
@@ -383,7 +392,7 @@ class ServeReplica:
         deadline = time.monotonic() + grace_s
         while (left := deadline - time.monotonic()) > 0:
             await asyncio.sleep(min(left, self._spec.config.graceful_shutdown_wait_loop_s))
-            if not self._limiter.requests and (self._listener is None or self._listener.idle):
+            if not await self.is_busy():
                 break
         self._ended.set()
         if self._listener is not None:
