@@ -31,7 +31,8 @@ type report struct {
 	Loads  map[string][2]float64 `json:"loads"`
 }
 
-// followParent applies the plans that it reads from plans and writes reports, until plans is closed or ctx is done.
+// followParent applies the plans that it reads from plans and writes reports, until plans is closed, the proxy
+// has finished, or ctx is done.
 func (s *server) followParent(ctx context.Context, c Config, plans io.Reader, reports io.Writer) error {
 	class := mobula.NewPythonClass("mobula.serve._replica", "ServeReplica", mobula.Namespace(c.Namespace))
 	connect := func(ctx context.Context, deployment, _ string, at pool.Place) (*replica, error) {
@@ -65,10 +66,17 @@ func (s *server) followParent(ctx context.Context, c Config, plans io.Reader, re
 		select {
 		case <-running.Done():
 		case p := <-next:
-			s.apply(routing, p, connect)
+			if p.Finish {
+				s.proxy.Finish()
+			} else {
+				s.apply(routing, p, connect)
+			}
 			if !listening { // not before there are routes: connections may be waiting
 				listening = true
-				group.Go(func() error { return s.listen(running, c.Listener) })
+				group.Go(func() error {
+					defer stop(nil)
+					return s.listen(running, c.Listener)
+				})
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -74,6 +75,8 @@ type Response struct {
 	config   *Config
 	status   int // 0 until the response has started
 	hijacked *hijackedConn
+	// takenOver counts the hijacked connections of the proxy.
+	takenOver *atomic.Int64
 }
 
 // Header returns the headers of the answer.

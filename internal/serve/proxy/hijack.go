@@ -12,8 +12,10 @@ import (
 // Hijack takes over the connection, as for a WebSocket. Writes still give up on a client that does not read. The proxy
 // closes the underlying connection after the handler has returned.
 func (w *Response) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	w.takenOver.Add(1) // before the server forgets the connection
 	conn, buffers, err := w.control.Hijack()
 	if err != nil {
+		w.takenOver.Add(-1)
 		return nil, nil, fmt.Errorf("take over the connection: %w", err)
 	}
 	w.hijacked = &hijackedConn{Conn: conn, timeout: w.config.ClientTimeout}

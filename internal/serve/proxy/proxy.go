@@ -47,6 +47,7 @@ const (
 	headerMax = 64 << 10
 	// shutdownGrace is how long Serve waits for open requests when it stops.
 	shutdownGrace = 5 * time.Second
+	finishPoll    = 50 * time.Millisecond
 	// statusClientGone is the status that the metrics show for a request whose client disconnected. nginx uses the same
 	// number.
 	statusClientGone = 499
@@ -70,6 +71,9 @@ type Proxy struct {
 	buffered  atomic.Int64
 	unrouted  meter
 	unhealthy atomic.Pointer[string] // the reason, or nil
+	hijacked  atomic.Int64           // the connections that handlers have taken over
+	finishing context.Context        // is done after Finish
+	finish    context.CancelFunc
 }
 
 const (
@@ -88,6 +92,7 @@ func New(c Config) (*Proxy, error) {
 	c.MaxBuffered = cmp.Or(c.MaxBuffered, max(defaultMaxBuffered, 2*c.MaxBody))
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	p := &Proxy{config: c}
+	p.finishing, p.finish = context.WithCancel(context.Background())
 	p.table.Store(&table{})
 	if c.CertFile != "" || c.KeyFile != "" {
 		pair, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
@@ -114,6 +119,17 @@ func (p *Proxy) currentTracer() *telemetry.Tracer {
 	return p.tracer()
 }
 
+// Finish makes Serve close its listener, and return when the open requests and WebSockets have ended. Only the context
+// of Serve limits that wait.
+func (p *Proxy) Finish() { p.finish() }
+
+// waitForHijacked returns when no connection is taken over, or when ctx is done. It polls, like http.Server.Shutdown.
+func (p *Proxy) waitForHijacked(ctx context.Context) {
+	for p.hijacked.Load() > 0 && ctx.Err() == nil {
+		time.Sleep(finishPoll)
+	}
+}
+
 // Serve serves the connections of l until ctx is done, and then gives open requests a few seconds to finish. Handlers
 // see the values of ctx.
 func (p *Proxy) Serve(ctx context.Context, l net.Listener) error {
@@ -135,6 +151,9 @@ func (p *Proxy) Serve(ctx context.Context, l net.Listener) error {
 	select {
 	case err := <-ended:
 		return errors.Join(fmt.Errorf("serve HTTP: %w", err), server.Close())
+	case <-p.finishing.Done():
+		_ = server.Shutdown(ctx) // If ctx ends first, the requests still get the grace below.
+		p.waitForHijacked(ctx)
 	case <-ctx.Done():
 	}
 	grace, stop := context.WithTimeout(base, shutdownGrace)
@@ -149,7 +168,11 @@ func (p *Proxy) Serve(ctx context.Context, l net.Listener) error {
 // ServeHTTP answers one request.
 func (p *Proxy) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	began := time.Now()
-	w := &Response{rw: rw, control: http.NewResponseController(rw), config: &p.config}
+	w := &Response{rw: rw, control: http.NewResponseController(rw), config: &p.config, takenOver: &p.hijacked}
+	if reason := p.unhealthy.Load(); reason != nil && *reason != "" {
+		// The port is about to close. A client that kept its connection could send its next request just then.
+		w.Header().Set("Connection", "close")
+	}
 	body, err := p.readBody(w, r)
 	defer p.buffered.Add(-int64(len(body)))
 	t := p.table.Load()
@@ -191,6 +214,7 @@ func (p *Proxy) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	telemetry.EndRequest(span, status)
 	if w.hijacked != nil {
 		w.hijacked.linger()
+		p.hijacked.Add(-1)
 	} else if err != nil && begun {
 		// net/http closes the connection, so that a partial response does not look complete.
 		panic(http.ErrAbortHandler)

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import os
 import sys
 import time
 import traceback
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from mobula._library_api.capacity import Capacity, Machine, NodeGroup, is_removable, node_groups
-from mobula._library_api.listings import live_nodes
+from mobula._library_api.listings import drain_limits, live_nodes
 from mobula._library_api.node_demand import Need, NodeDemand, launch_failure
 from mobula._library_api.status.traffic import History
 from mobula.serve import _actors, _applications, _ray_metrics, _store
@@ -48,8 +49,13 @@ def list_nodes(groups: Mapping[str, NodeGroup]) -> dict[str, Node]:
     }
 
 
-def _read_cluster() -> tuple[dict[str, Node], Capacity]:
+def _read_cluster(used: Collection[str]) -> tuple[dict[str, Node], Capacity]:
+    """Returns the live nodes. Those in ``used`` have the limits of their drains."""
     nodes = list_nodes(groups := node_groups())
+    if draining := [node for node in nodes.values() if node.draining and node.id in used]:
+        with contextlib.suppress(*FAILURES):  # The next round asks again.
+            limits = drain_limits()
+            nodes |= {n.id: dataclasses.replace(n, drain_left_s=limits[n.id]) for n in draining if n.id in limits}
     return nodes, Capacity([Machine(node.total, node.labels) for node in nodes.values() if not node.draining], groups)
 
 
@@ -59,7 +65,7 @@ class ControlLoop:
     def __init__(self, state: State) -> None:
         state.epoch += 1
         self.state = state
-        self.nodes, self.capacity = _read_cluster()  # the nodes are updated in place
+        self.nodes, self.capacity = _read_cluster(self._used_nodes())  # the nodes are updated in place
         self.needs: dict[str, Need] = {}  # of the replicas that lack resources, by deployment key
         self._demand = NodeDemand(key="serve")
         self.tables: dict[str, Table] = {}  # by deployment key; they reflect the stored state
@@ -110,10 +116,13 @@ class ControlLoop:
     async def refresh_nodes(self) -> None:
         """Reads the nodes. If the control plane does not answer, the last list stays."""
         with contextlib.suppress(*FAILURES):
-            nodes, self.capacity = await asyncio.to_thread(_read_cluster)
+            nodes, self.capacity = await asyncio.to_thread(_read_cluster, self._used_nodes())
             self.nodes.update(nodes)
             for node in self.nodes.keys() - nodes.keys():
                 del self.nodes[node]
+
+    def _used_nodes(self) -> set[str]:
+        return {*self.state.proxies, *(replica.node for replica in self.state.replicas.values())}
 
     async def _released(self, replica_id: str) -> None:
         await self.published()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -26,6 +27,7 @@ class Node:
     head: bool = False
     draining: bool = False
     removable: bool = False  # by the autoscaler, when it is idle
+    drain_left_s: float = math.inf  # the time until the limit of its drain
 
 
 def fits(demand: Mapping[str, float], resources: Mapping[str, float]) -> bool:

@@ -1,8 +1,8 @@
 """The actor that runs the proxy of one node.
 
 The proxy is a Go process (services/serve). It reads plans from its standard input and writes reports to its standard
-output, one line of JSON each. It exits when its standard input closes. The actor keeps the listening socket and the
-last plan, so it can replace the process without the controller.
+output, one line of JSON each. It exits when its standard input closes, or when it was told to finish and has no request
+left. The actor keeps the listening socket and the last plan, so it can replace the process without the controller.
 """
 
 from __future__ import annotations
@@ -49,6 +49,11 @@ class Report:
     held: list[str] = field(default_factory=list)
     # by deployment key: the running and waiting requests, and the waiting ones
     loads: dict[str, list[float]] = field(default_factory=dict)
+    finishing: bool = False  # it has closed its port for good
+    finished: bool = False  # and has no request left
+
+    def __setstate__(self, state: list[Any]) -> None:
+        Report.__init__(self, *state)  # The report of an earlier version has fewer fields.
 
 
 def nanoseconds(seconds: float | None) -> int:
@@ -90,6 +95,8 @@ class ServeProxy:
         self._binary = settings.binary
         self._plan = b""
         self._process: asyncio.subprocess.Process | None = None
+        self._listener: socket.socket | None = None
+        self._finishing = False
         self._report = Report()
         self._reported = asyncio.Event()
         self._running = spawn(self._run())
@@ -97,7 +104,7 @@ class ServeProxy:
     async def apply(self, plan: bytes) -> None:
         """Gives the process a new plan."""
         self._plan = plan + b"\n"
-        self._send_plan()
+        self._send(self._plan)
 
     async def poll(self, known: Report | None) -> Report:
         """Returns the report when it differs from ``known``, or after a while."""
@@ -108,32 +115,51 @@ class ServeProxy:
                     await self._reported.wait()
         return self._report
 
+    async def finish(self) -> None:
+        """Closes the port for good, and returns at once. The open requests go on, and still need new plans."""
+        if not self._finishing:
+            self._finishing = True
+            self._set_report(self._report)
+            if self._process is not None:
+                self._close_port()
+
     async def stop(self) -> None:
         """Closes the port, and gives open requests a few seconds to finish."""
         self._running.cancel()
         await asyncio.wait([self._running])
 
-    def _send_plan(self) -> None:
+    def _close_port(self) -> None:
+        """Tells the process, which has its own copy of the socket."""
+        self._send(b'{"Finish": true}\n')
+        if self._listener is not None:
+            self._listener.close()
+
+    def _send(self, line: bytes) -> None:
         if self._process is not None and self._process.stdin is not None and not self._process.stdin.is_closing():
-            self._process.stdin.write(self._plan)
+            self._process.stdin.write(line)
 
     def _set_report(self, report: Report) -> None:
-        self._report = report
+        self._report = dataclasses.replace(report, finishing=True) if self._finishing else report
         self._reported.set()
 
     async def _run(self) -> None:
-        while True:
+        while not self._finishing:
             try:
-                with self._listen() as listener:
-                    crashes: list[float] = []
-                    how = ""
-                    while len(crashes) < _CRASHES_MAX:
-                        how = await self._run_process(listener)
-                        crashes = [*(t for t in crashes if time.monotonic() - t < _CRASHES_WITHIN_S), time.monotonic()]
-                    raise RayServeException(f"Serve's proxy cannot run: it exited with {how}")
+                with self._listen() as self._listener:
+                    await self._keep_process(self._listener)
             except (RayServeException, StartError, OSError) as e:
                 self._set_report(Report(error=str(e)))
-            await asyncio.sleep(_RETRY_S)
+                await asyncio.sleep(_RETRY_S)
+        self._set_report(Report(finished=True))
+
+    async def _keep_process(self, listener: socket.socket) -> None:
+        """Runs one process after another until the proxy finishes. Raises RayServeException if they keep failing."""
+        crashes: list[float] = []
+        while not self._finishing:
+            how = await self._run_process(listener)
+            crashes = [*(t for t in crashes if time.monotonic() - t < _CRASHES_WITHIN_S), time.monotonic()]
+            if len(crashes) >= _CRASHES_MAX:
+                raise RayServeException(f"Serve's proxy cannot run: it exited with {how}")
 
     def _listen(self) -> socket.socket:
         host = self._options.host or ""
@@ -162,7 +188,9 @@ class ServeProxy:
         )
         assert process.stdin is not None and process.stdout is not None and process.stderr is not None
         self._process = process
-        self._send_plan()
+        self._send(self._plan)
+        if self._finishing:
+            self._close_port()
         last_message = asyncio.ensure_future(_forward(process.stderr))
         relay = _TrafficRelay()
         try:
@@ -179,6 +207,7 @@ class ServeProxy:
             listener.close()
             raise
         finally:
+            self._process = None
             process.stdin.close()
             try:
                 await asyncio.wait_for(process.wait(), _EXIT_S)

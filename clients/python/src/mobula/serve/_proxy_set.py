@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import dataclasses
 import json
+import os
 import secrets
 import sys
 import time
@@ -17,8 +18,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mobula import ActorHandle
-from mobula.serve import _actors, _applications
-from mobula.serve._controller_state import State
+from mobula.serve import _actors, _applications, _drains
+from mobula.serve._controller_state import Phase, State
 from mobula.serve._failures import FAILURES
 from mobula.serve._placement import Node, proxy_nodes
 from mobula.serve._proxy import Report, ServeProxy, nanoseconds
@@ -43,6 +44,7 @@ class _Proxy:
     adopted: bool  # whether an earlier controller has created its actor
     report: Report = field(default_factory=Report)
     draining_since: float | None = None
+    finishing_since: float | None = None  # when it was told to close its port
     due: asyncio.Event = field(default_factory=asyncio.Event)  # set when it needs a new plan or must stop
     stopping: bool = False
     task: asyncio.Task[None] | None = None
@@ -58,6 +60,7 @@ class ProxySet:
         self._changed = changed
         self._proxies = {node: _Proxy(name, adopted=True) for node, name in state.proxies.items()}
         self._plan: dict[str, object] = {}
+        self._prefers_near = os.environ.get("RAY_SERVE_PROXY_PREFER_LOCAL_NODE_ROUTING", "1") == "1"
         self._published_at = time.monotonic()
         self._errors: dict[str, str] = {}  # the last printed error, by node
 
@@ -77,23 +80,33 @@ class ProxySet:
                 name = state.proxies[node] = _actors.PROXY + secrets.token_hex(4)
                 self._proxies[node] = _Proxy(name, adopted=False)
         for node, proxy in self._proxies.items():
-            # Its node has a replica again.
-            if node in wanted and proxy.draining_since is not None and not proxy.stopping:
-                proxy.draining_since = None
-                proxy.due.set()
-            if node in wanted or proxy.stopping:
+            if proxy.stopping:
                 continue
-            if node in self._nodes and not state.closing:
-                if proxy.draining_since is None:
-                    proxy.draining_since = now
+            if node in wanted and proxy.finishing_since is None:
+                if proxy.draining_since is not None:  # Its node has a replica again.
+                    proxy.draining_since = None
                     proxy.due.set()
-                everywhere = state.settings.http.location == ProxyLocation.EveryNode
-                if now - proxy.draining_since < _DRAIN_S or (
-                    not everywhere and any(r.node == node for r in state.replicas.values())
-                ):
-                    continue
-            proxy.stopping = True
+            elif node not in self._nodes or state.closing or self._retire(self._nodes[node], proxy, now):
+                proxy.stopping = True
+                proxy.due.set()
+
+    def _retire(self, node: Node, proxy: _Proxy, now: float) -> bool:
+        """Takes the next step with a proxy that is no longer wanted, and reports whether it must stop now.
+
+        It first fails its health check, then closes its port, and then finishes its requests.
+        """
+        if proxy.draining_since is None:
+            proxy.draining_since = now
             proxy.due.set()
+        if proxy.finishing_since is None:
+            is_needed = self._state.settings.http.location != ProxyLocation.EveryNode and any(
+                r.node == node.id and r.phase != Phase.STOPPING for r in self._state.replicas.values()
+            )
+            if now - proxy.draining_since < _DRAIN_S or is_needed:
+                return False
+            proxy.finishing_since = now
+            proxy.due.set()
+        return proxy.report.finished or not _drains.has_time(node, now - proxy.finishing_since)
 
     def act(self, tables: Mapping[str, Table]) -> None:
         """Starts the new proxies, and publishes a new plan if the tables or the routes have changed."""
@@ -127,7 +140,10 @@ class ProxySet:
 
         A proxy that does not answer is not waited for indefinitely.
         """
-        applied = all(proxy.report.serial >= serial or proxy.report.error for proxy in self._proxies.values())
+        applied = all(
+            proxy.report.serial >= serial or proxy.report.error or proxy.report.finished
+            for proxy in self._proxies.values()
+        )
         return applied or time.monotonic() - self._published_at > _ACKNOWLEDGE_S
 
     def holds(self, replica_id: str) -> bool:
@@ -167,7 +183,7 @@ class ProxySet:
             if (actor := await self._find(node, proxy)) is not None:
                 polling = spawn(self._poll(node, proxy, actor))
                 try:
-                    await self._send_plans(proxy, actor)
+                    await self._send_plans(node, proxy, actor)
                 finally:
                     polling.cancel()
         except FAILURES as e:
@@ -185,12 +201,16 @@ class ProxySet:
             await asyncio.sleep(_RETRY_S)
         return None
 
-    async def _send_plans(self, proxy: _Proxy, actor: ActorHandle[Any]) -> None:
+    async def _send_plans(self, node: str, proxy: _Proxy, actor: ActorHandle[Any]) -> None:
         while not proxy.stopping:
             proxy.due.clear()
-            await actor.apply.remote(
-                json.dumps({**self._plan, "Serial": self.serial, "Draining": proxy.draining_since is not None}).encode()
-            )
+            near = [r.id for r in self._state.replicas.values() if r.node == node and self._prefers_near]
+            own = {"Serial": self.serial, "Draining": proxy.draining_since is not None, "Near": near}
+            await actor.apply.remote(json.dumps(self._plan | own).encode())
+            if proxy.finishing_since is not None:
+                if not hasattr(actor, "finish"):  # An earlier version lacks it.
+                    break
+                await actor.finish.remote()
             await proxy.due.wait()
         await actor.stop.remote()
 
@@ -205,6 +225,8 @@ class ProxySet:
 
     def _note_report(self, node: str, proxy: _Proxy, report: Report) -> None:
         proxy.report = report
+        if report.finishing and proxy.finishing_since is None:  # An earlier controller has told it.
+            proxy.finishing_since = time.monotonic()
         if report.error and self._state.started and not proxy.stopping and self._errors.get(node) != report.error:
             print(
                 f"Node {node} does not serve HTTP, and Serve keeps trying. {report.error}", file=sys.stderr, flush=True

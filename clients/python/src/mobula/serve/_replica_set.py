@@ -15,7 +15,7 @@ from mobula import ActorHandle, get_runtime_context
 from mobula._library_api.deaths import is_lost
 from mobula._library_api.runtime import process
 from mobula.exceptions import RayError, RayTaskError
-from mobula.serve import _activity, _actors, _trial, _watchdog
+from mobula.serve import _activity, _actors, _drains, _trial, _watchdog
 from mobula.serve._applications import identify, options_of
 from mobula.serve._controller_state import Phase, Replica, State
 from mobula.serve._failures import FAILURES, describe, is_fault_of_node
@@ -445,6 +445,7 @@ class ReplicaSet:
         if actor is not None:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._released(replica.id), replica.grace_s)
+            await _drains.wait_for_requests(self._state, replica, self._nodes, actor)
             left_s = max(0.0, deadline - time.monotonic())
             with contextlib.suppress(*FAILURES):  # The call fails when the actor exits.
                 await asyncio.wait_for(actor.stop.remote(left_s), left_s + _CLEANUP_S)
