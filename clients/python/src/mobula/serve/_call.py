@@ -38,6 +38,7 @@ class Call:
         outcome: its result; of a stream, that stream, once a replica has begun it.
         sent: its latest attempt on a link, or the ref or stream of its latest call of an actor.
         affinity: calls with the same text prefer the same replica.
+        prefers_near: whether it prefers the replicas on the caller's node.
         siblings: the calls of the request that has made this call.
     """
 
@@ -51,6 +52,7 @@ class Call:
         *,
         stream: bool,
         affinity: str,
+        prefers_near: bool,
     ) -> None:
         self.router = router
         self.method = method
@@ -59,6 +61,7 @@ class Call:
         self.kwargs = kwargs
         self.stream = stream
         self.affinity = affinity
+        self.prefers_near = prefers_near
         self.outcome: Future[Any] = Future()
         self.outcome.set_running_or_notify_cancel()
         self.sent: Any = None

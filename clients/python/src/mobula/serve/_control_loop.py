@@ -237,13 +237,16 @@ class ControlLoop:
 
     def _table(self, key: str, now: float) -> Table:
         deployment = self.state.deployments[key]
-        running = tuple(replica.id for replica in self.state.replicas_of(key) if replica.phase == Phase.RUNNING)
+        running = {
+            replica.id: replica.node for replica in self.state.replicas_of(key) if replica.phase == Phase.RUNNING
+        }
         hopeless = not running and deployment.target > 0 and now - deployment.failing_since >= _FAILURE_GRACE_S
         failure = (
             "the target capacity is 0" if self.state.target_capacity == 0 else deployment.failure if hopeless else ""
         )
+        config = deployment.spec.config
         return Table(
-            running, deployment.spec.config.max_ongoing_requests, deployment.spec.config.max_queued_requests, failure
+            tuple(running), config.max_ongoing_requests, config.max_queued_requests, failure, tuple(running.values())
         )
 
     def close(self) -> None:

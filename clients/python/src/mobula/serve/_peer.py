@@ -40,6 +40,8 @@ class Peer:
     def __init__(self, router: Router, replica_id: str, actor: ActorHandle[Any]) -> None:
         self.actor = actor
         self.ongoing = 0
+        self.near = False  # it runs on the router's node
+        self.near_callers = 1  # the routers on its node that are using it, including this one
         self.link: Link | None = None
         # The calls that could not take the link and have no outcome yet. Later calls must not overtake them.
         self.through_node: set[Call] = set()
@@ -103,12 +105,17 @@ class Peer:
         if not hasattr(self.actor, "ping"):  # An earlier version lacks it.
             return self.actor.__ray_ready__.remote().future()  # type: ignore[no-any-return]
         node = session().node_id.hex() if Poller.current is not None else ""
+        if self.near and hasattr(self.actor, "ping_as"):
+            return self.actor.ping_as.remote(self._router.id, node).future()  # type: ignore[no-any-return]
         return self.actor.ping.remote(node).future()  # type: ignore[no-any-return]
 
     def _on_answer(self, answer: Future[Any]) -> None:
         """Runs on the thread of `call_soon`, like `_expire`."""
         error = answer.exception()
-        if error is None and isinstance(endpoint := answer.result(), str) and not (self.link and self.link.open):
+        endpoint = answer.result() if error is None else None
+        if isinstance(endpoint, tuple):
+            endpoint, self.near_callers = endpoint
+        if isinstance(endpoint, str) and not (self.link and self.link.open):
             self.link = Link.connect(self.actor, endpoint)
         with self._lock:
             self._asked_at = math.inf

@@ -25,6 +25,7 @@ from mobula.serve._child_calls import ChildCalls
 from mobula.serve._context import ReplicaContext, ReplicaID, ReplicaRank, Request
 from mobula.serve._error_reporter import ErrorReporter
 from mobula.serve._listener import Handlers, Listener
+from mobula.serve._near_callers import NearCallers
 from mobula.serve._outbox import Writer
 from mobula.serve._specs import CALLS_MAX, Batching, DeploymentSpec
 from mobula.serve.exceptions import RayServeException, ReplicaUnavailableError
@@ -166,6 +167,7 @@ class ServeReplica:
         self._exchanges: dict[str, _asgi.Exchange] = {}  # by their keys
         self._ended = asyncio.Event()
         self._listener: Listener | None = None
+        self._near_callers = NearCallers()
 
     def __repr__(self) -> str:
         return f"ServeReplica:{self._spec.app}:{self._spec.name}"
@@ -240,6 +242,10 @@ class ServeReplica:
         """Shows that the event loop runs. A caller on the same node gets the listener's endpoint, if there is one."""
         near = node_id == mobula.get_runtime_context().get_node_id()
         return self._listener.endpoint if near and self._listener and not self._listener.stopping else ""
+
+    async def ping_as(self, router_id: str, node_id: str) -> tuple[str, int]:
+        """Is `ping` for a router on this node. It also returns how many such routers are using the replica."""
+        return await self.ping(node_id), self._near_callers.note(router_id, time.monotonic())
 
     async def take(self, key: bytes) -> list[mobula.ObjectRef[Any]]:
         """Returns the ref of a result or an item that was too large for the socket, or that contains refs."""

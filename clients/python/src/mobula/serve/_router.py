@@ -13,7 +13,6 @@ import operator
 import secrets
 import threading
 import time
-import zlib
 from collections import OrderedDict
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -23,7 +22,7 @@ from mobula._library_api.deaths import is_lost
 from mobula._library_api.runtime import process, session, successor
 from mobula._library_api.status import traffic
 from mobula.exceptions import RayError, TaskCancelledError
-from mobula.serve import _actors, _store
+from mobula.serve import _actors, _choice, _store
 from mobula.serve._call import Call
 from mobula.serve._peer import Peer
 from mobula.serve._specs import Table, key_of
@@ -48,7 +47,7 @@ _load_of = operator.attrgetter("ongoing")
 
 
 class Router:
-    """Gives calls to the least busy replica that has room.
+    """Gives calls to the least busy replica that has room, and prefers those on its own node.
 
     It counts only those of this process; a replica holds back what is too much for it.
     """
@@ -57,7 +56,7 @@ class Router:
         self._last_session = session()
         self.closed = ""  # why, once it is
         self._key = key
-        self._id = secrets.token_hex(8)
+        self.id = secrets.token_hex(8)
         if not _store.read(_store.STATE, self._session)[1]:
             # It raises for an earlier version of Serve, which has stored no state.
             _actors.find_controller(self._session)
@@ -146,13 +145,7 @@ class Router:
         if not peers:
             return None
         limit = self._table.max_ongoing
-        best = None
-        if call.affinity:
-            key_hash = zlib.crc32(call.affinity.encode(errors="replace"))
-            best = max(peers, key=lambda peer: peer.score(key_hash))
-        if best is None or best.ongoing >= limit:
-            turn = self._turn % len(peers)
-            best = min(peers[turn:] + peers[:turn], key=_load_of)
+        best = _choice.choose(peers, limit, self._turn, call.affinity, prefers_near=call.prefers_near)
         if best.ongoing >= limit and not overfill:
             return None
         self._turn += 1
@@ -302,8 +295,8 @@ class Router:
             if samples and time.monotonic() >= self._report_at and hasattr(controller, "note_traffic"):
                 self._report_at = time.monotonic() + traffic.REPORT_EVERY_S
                 # If it fails, the poll fails too.
-                controller.note_traffic.remote(self._id, {self._key: samples}).future()
-            reply = controller.follow.remote(self._key, self._table, self._id, load).future()
+                controller.note_traffic.remote(self.id, {self._key: samples}).future()
+            reply = controller.follow.remote(self._key, self._table, self.id, load).future()
         table: Table | None = reply.result()
         return table
 
@@ -321,6 +314,10 @@ class Router:
                     found[replica] = known[replica]
                 elif (actor := _actors.find(_actors.REPLICA + replica, self._session, _FIND_S)) is not None:
                     found[replica] = Peer(self, replica, actor)
+        own_node = self._session.node_id.hex()
+        for replica, node in zip(table.replicas, table.nodes, strict=False):
+            if replica in found:
+                found[replica].near = node == own_node
         with self._guard:
             self._table = table
             self._replicas = found

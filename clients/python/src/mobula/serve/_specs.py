@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import secrets
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
@@ -135,3 +135,8 @@ class Table:
     max_ongoing: int
     max_queued: int
     failure: str  # why no replica starts
+    # The nodes of the replicas. A replica never moves, and a table that has passed an earlier version lacks them.
+    nodes: tuple[str, ...] = field(default=(), compare=False)
+
+    def __setstate__(self, state: list[Any]) -> None:
+        Table.__init__(self, *state)

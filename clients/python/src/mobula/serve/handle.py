@@ -204,7 +204,9 @@ class _AmbiguousMethod:
 
 @refuse_attributes(" ".join(_RAY_METHODS))
 class _Handle:
-    _session_id = ""  # A handle that an earlier version has pickled lacks it.
+    # A handle that an earlier version has pickled lacks these.
+    _session_id = ""
+    _prefers_near = True
 
     def __init__(self, deployment_name: str, app_name: str) -> None:
         self.deployment_name = deployment_name
@@ -225,9 +227,9 @@ class _Handle:
     def __repr__(self) -> str:
         return f"{type(self).__name__}(deployment={self.deployment_name!r})"
 
-    # The hints choose among equal replicas, or choose how Ray transports a call.
+    # The hints choose how Ray transports a call.
     @ray_keywords(
-        hints="request_serialization response_serialization _by_reference _prefer_local_routing",
+        hints="request_serialization response_serialization _by_reference",
         refused={"use_new_handle_api": True},
     )
     def options(
@@ -237,6 +239,7 @@ class _Handle:
         stream: bool | None = None,
         multiplexed_model_id: str | None = None,
         session_id: str | None = None,
+        _prefer_local_routing: bool | None = None,
     ) -> Self:
         """Returns a handle with other options. An option that is left out keeps its value.
 
@@ -246,6 +249,8 @@ class _Handle:
                 new handle.
             multiplexed_model_id: the id that `get_multiplexed_model_id` returns in the replica. A new handle has none.
             session_id: calls with the same id go to the same replica while it has room. A new handle has none.
+            _prefer_local_routing: whether calls go to a replica on the caller's node while it has room. It is True in a
+                new handle.
 
         Examples:
             >>> from mobula import serve
@@ -261,6 +266,7 @@ class _Handle:
         other = object.__new__(type(self))
         vars(other).update(vars(self))
         other._session_id = self._session_id if session_id is None else str(session_id)
+        other._prefers_near = self._prefers_near if _prefer_local_routing is None else bool(_prefer_local_routing)
         other._method = method_name or self._method
         other._stream = self._stream if stream is None else stream
         other._model_id = self._model_id if multiplexed_model_id is None else multiplexed_model_id
@@ -276,6 +282,7 @@ class _Handle:
             kwargs,
             stream=self._stream,
             affinity=self._model_id or self._session_id,
+            prefers_near=self._prefers_near,
         )
 
 
