@@ -77,6 +77,32 @@ def asking(*questions):
         loop.result()
 
 
+@contextlib.contextmanager
+def under_uvicorn(app):
+    """Serves an ASGI application from a thread, and gives its URL."""
+    import uvicorn
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = uvicorn.Server(
+            uvicorn.Config(
+                app,
+                loop="asyncio",
+                http="h11",
+                log_config=None,
+                log_level="critical",
+                timeout_keep_alive=600,
+                timeout_graceful_shutdown=1,
+            )
+        )
+        thread = threading.Thread(target=server.run, args=([listener],))
+        thread.start()
+        try:
+            yield f"http://127.0.0.1:{listener.getsockname()[1]}"
+        finally:
+            server.should_exit = True
+            thread.join()
+
+
 def metric(url, name):
     return sum(
         map(

@@ -7,17 +7,15 @@ import hashlib
 import http.client
 import os
 import random
-import socket
-import threading
 from typing import Annotated
 from urllib.parse import urlsplit
 
 import pytest
 import requests
-import uvicorn
 from fastapi import Body, Depends, FastAPI, Form, HTTPException, Request, Response, WebSocket, WebSocketDisconnect
 from fastapi.middleware.cors import CORSMiddleware
 from fastapi.responses import StreamingResponse
+from serving import under_uvicorn
 from starlette.background import BackgroundTask
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect as connect_socket
@@ -128,23 +126,8 @@ def build():
 @pytest.fixture(scope="module")
 def servers(serve_node):
     serve.run(serve.deployment(serve.ingress(build)(type("App", (), {}))).bind())
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        server = uvicorn.Server(
-            uvicorn.Config(
-                build(),
-                loop="asyncio",
-                http="h11",
-                log_config=None,
-                log_level="critical",
-                timeout_keep_alive=600,
-                timeout_graceful_shutdown=1,
-            )
-        )
-        thread = threading.Thread(target=server.run, args=([listener],))
-        thread.start()
-        yield {"uvicorn": f"http://127.0.0.1:{listener.getsockname()[1]}", "serve": serve_node}
-        server.should_exit = True
-        thread.join()
+    with under_uvicorn(build()) as url:
+        yield {"uvicorn": url, "serve": serve_node}
 
 
 @pytest.fixture(params=["uvicorn", "serve"])
