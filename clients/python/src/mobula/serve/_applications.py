@@ -119,7 +119,7 @@ def submit(state: State, spec: AppSpec, wall_time: float) -> None:
     if spec.fingerprint and app.target and app.target.fingerprint == spec.fingerprint and not failing:
         return
     app.status = ApplicationStatus.DEPLOYING
-    app.message = ""
+    app.message = app.job = ""
     app.deployed_at = wall_time
     _set_target(state, app, spec)
     _trial.update_trials(state, app)

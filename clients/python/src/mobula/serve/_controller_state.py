@@ -128,6 +128,7 @@ class App:
     deployed_at: float = 0
     submission: str = ""  # the id of the last submitted spec
     entry: dict[str, Any] | None = None  # the last submitted spec's entry in the configuration file
+    job: str = _volatile("")  # that has submitted the last spec, in hexadecimal, once it has started a replica
 
     def specs(self) -> list[AppSpec]:
         """Returns the versions that are in use."""

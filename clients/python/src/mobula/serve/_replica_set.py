@@ -98,8 +98,8 @@ class ServeLauncher:
         await self.hold(deployments)
         return deployments, fingerprint
 
-    async def launch(self, spec: DeploymentSpec, replica_id: str, node_id: str) -> None:
-        """Creates a replica's actor on a node, without waiting for its process.
+    async def launch(self, spec: DeploymentSpec, replica_id: str, node_id: str) -> str:
+        """Creates a replica's actor on a node, without waiting for its process. Returns the id of the job.
 
         If it has a placement group, that node has the first bundle.
         """
@@ -113,6 +113,7 @@ class ServeLauncher:
         else:
             options |= {"label_selector": None, "fallback_strategy": None}  # The controller has applied them.
         await _actors.create_on(node_id, ServeReplica, name, options, spec, replica_id, self._refs)
+        return get_runtime_context().get_job_id()
 
     async def create_group(self, spec: DeploymentSpec, replica_id: str) -> None:
         """Creates a replica's placement group, which has the name of its actor."""
@@ -315,11 +316,14 @@ class ReplicaSet:
                 while not (node := await launcher.node_of_group.remote(replica.id)):
                     replica.waiting = True
                 replica.waiting, replica.placed_on = False, node
-            await launcher.launch.remote(spec, replica.id, replica.placed_on or replica.node)
+            job = await launcher.launch.remote(spec, replica.id, replica.placed_on or replica.node)
         except RayError as e:
             if is_lost(e):
                 raise _LauncherLostError(str(e)) from e
             raise
+        replica.job = job or ""  # The launcher of an earlier version returns None.
+        if (app := self._state.apps.get(spec.app)) is not None and not app.message:
+            app.job = replica.job
 
     async def _find(self, replica: Replica) -> ActorHandle[Any] | None:
         while True:
@@ -418,7 +422,8 @@ class ReplicaSet:
                 if isinstance(e, RayError) and is_lost(e):
                     if (found := await self._find_alive(replica)) is None:
                         del self._actors[replica.id]
-                        return e.error.message if e.error else str(e)
+                        detail = e.error.detail if e.error else ""
+                        return f"it has died: {detail}" if detail else e.error.message if e.error else str(e)
                     actor = self._actors[replica.id] = found
                     self._configuring.pop(replica.id, None)
                     continue

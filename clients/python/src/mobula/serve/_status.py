@@ -79,7 +79,7 @@ def _deployments(state: State, nodes: Mapping[str, Node]) -> Iterator[tuple[str,
             "application_status": overview.status.value,
         }
         if app.message and app.status != ApplicationStatus.DELETING:
-            common["failed_update"] = {"message": _headline(app.message), "time": app.deployed_at}
+            common["failed_update"] = {"message": _headline(app.message), "time": app.deployed_at, "job": app.job}
             if not overview.deployments:  # Its first version has failed.
                 yield (
                     key_of(app.name, ""),

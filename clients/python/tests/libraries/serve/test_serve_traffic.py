@@ -29,6 +29,8 @@ def test_points_match_the_requests_although_reports_are_repeated_and_lost(seed):
                 history.note(str(sender), json.loads(json.dumps({"d": meter.recent(now)})), now)
         steps = history.update(["d"], now)
     assert len(steps) == STEPS_KEPT
+    failures = [step * STEP_S for step, finished in requests.items() for _, failed in finished if failed]
+    assert history.totals["d"] == (sum(map(len, requests.values())), len(failures), max(failures))
     for step, point in zip(steps, history.points("d", steps), strict=True):
         known = sorted(requests[step])
         assert (point.requests, point.errors) == (len(known), sum(failed for _, failed in known))
@@ -49,3 +51,13 @@ def test_many_deployments_get_shorter_charts_and_a_failing_one_is_never_left_out
     (failing,) = [row for row in json.loads(text)["deployments"] if row["last_minute"]["errors"]]
     assert len(text) <= BYTES_MAX
     assert len(failing.get("traffic", {}).get("requests", [])) == points
+
+
+@pytest.mark.parametrize(
+    "fields", [{"stuck": {"count": 1}}, {"failed_update": {"message": "no"}}, {"lost": {"count": 1}}]
+)
+def test_a_deployment_with_a_problem_is_never_left_out(fields):
+    rows = [Row({"name": str(i) * 20}, [], []) for i in range(1000)] + [Row({"name": "last", **fields}, [], [])]
+    document = json.loads(encode({"deployments": fit(rows)}, "deployments"))
+    assert document["omitted"]
+    assert document["deployments"][0]["name"] == "last"
