@@ -18,8 +18,11 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-const summaryHelp = `Show a job's progress, failures and waiting tasks. JOB is a job's id or the start of one, and the
-default is the newest job. With --all, show all jobs in brief.
+const summaryHelp = `Show a job's problems, progress, failures and waiting tasks. JOB is a job's id or the start of one,
+and the default is the newest job. With --all, show all jobs in brief.
+
+The problems are killed workers, restarted actors, and Serve's stuck replicas, failing requests and
+failed updates. Without JOB, they include those that other jobs have had in the last hour.
 
 The counts are exact, however many tasks the job has run. A task counts once, even if it was retried
 or ran on another node. Failures are grouped by function, type of error and line. Waiting tasks are
@@ -36,6 +39,9 @@ type summary struct {
 	job     *mobulav1.JobProgress
 	waiting *mobulav1.GetWaitingResponse
 	nodes   listing[struct{}]
+
+	troubles    *troubles
+	deployments []deployment
 }
 
 func newSummary() *cobra.Command {
@@ -87,6 +93,38 @@ func newSummary() *cobra.Command {
 // fetchSummary asks for the summary of a job, or of the newest job if job is empty. Even after an error, the summary
 // names the missing nodes.
 func fetchSummary(ctx context.Context, c *agent.Client, job []byte) (*summary, error) {
+	s, err := fetchCounts(ctx, c, job)
+	if err != nil {
+		return s, err
+	}
+	s.troubles = fetchTroubles(ctx, c, job, s.job.GetJobId(), timeOfNode(s.waiting), s.nodes.cover)
+	for _, status := range s.troubles.libraries {
+		s.deployments = append(s.deployments, deploymentsOf(status, s.job.GetJobId())...)
+	}
+	usersFirst(s.job.GetFunctions())
+	return s, nil
+}
+
+// timeOfNode returns the time at which the node has answered.
+func timeOfNode(waiting *mobulav1.GetWaitingResponse) time.Time {
+	return time.Unix(0, cmp.Or(waiting.GetUnixNs(), time.Now().UnixNano()))
+}
+
+// newestJob returns the first of the jobs that Mobula does not run for itself, or else the first job.
+func newestJob(ctx context.Context, c *agent.Client, jobs []*mobulav1.JobProgress) []byte {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // The records of jobs need a leader, and the counts do not.
+	defer cancel()
+	for _, job := range jobs {
+		r, err := c.ListJobs(ctx, &mobulav1.ListJobsRequest{JobId: job.GetJobId(), Limit: 1})
+		if err != nil || !slices.ContainsFunc(r.GetJobs(), (*mobulav1.JobInfo).GetInternal) {
+			return job.GetJobId()
+		}
+	}
+	return jobs[0].GetJobId()
+}
+
+// fetchCounts asks for the parts of a summary that are about tasks.
+func fetchCounts(ctx context.Context, c *agent.Client, job []byte) (*summary, error) {
 	s := new(summary)
 	progress, err := c.GetProgress(ctx, &mobulav1.GetProgressRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER, JobId: job})
 	s.nodes.cover(progress.GetCoverage())
@@ -99,7 +137,7 @@ func fetchSummary(ctx context.Context, c *agent.Client, job []byte) (*summary, e
 		return s, fmt.Errorf("no node has the counts of job %x: it never existed, or they are no longer kept\n"+
 			"\"mobula list jobs\" lists the jobs", job)
 	case len(job) == 0:
-		return fetchSummary(ctx, c, progress.GetJobs()[0].GetJobId())
+		return fetchCounts(ctx, c, newestJob(ctx, c, progress.GetJobs()))
 	}
 	s.job = progress.GetJobs()[0]
 	s.waiting, err = c.GetWaiting(ctx, &mobulav1.GetWaitingRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER, JobId: job})
@@ -123,6 +161,8 @@ func (s *summary) object() object {
 		{"started", stamp(s.job.GetStartedUnixNs())}, {
 			"total", rowsOf(progressColumns(), []*mobulav1.FunctionProgress{s.job.GetTotal()})[0],
 		},
+		{"problems", rowsOf(problemColumns(), s.troubles.problems)},
+		{"deployments", rowsOf(requestColumns(), s.deployments)},
 		{"functions", rowsOf(progressColumns(), s.job.GetFunctions())},
 		{"edges", rowsOf(edgeColumns(), s.job.GetEdges())}, {"arguments_omitted", s.job.GetArgumentsOmitted()},
 		{"failures", rowsOf(failureColumns(), s.job.GetFailures())}, {"failures_omitted", s.job.GetFailuresOmitted()},
@@ -145,6 +185,11 @@ func waitingFields(waiting *mobulav1.GetWaitingResponse) object {
 func (s *summary) print(w io.Writer) error {
 	out := &textWriter{w: w}
 	out.printf("Job %x  %s\n\n", s.job.GetJobId(), clean(s.job.GetEntrypoint()))
+	s.troubles.print(out)
+	if len(s.deployments) > 0 {
+		out.keep(writeTable(w, requestColumns(), s.deployments))
+		out.printf("\n")
+	}
 	if functions := s.job.GetFunctions(); len(functions) == 0 {
 		out.printf("The job has submitted no task.\n")
 	} else {

@@ -12,7 +12,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
-// summarizeAll prints the totals and the largest groups of failures of all jobs, and all waiting work.
+// summarizeAll prints the problems, the totals and the largest groups of failures of all jobs, and all waiting work.
 func summarizeAll(ctx context.Context, cmd *cobra.Command, c *agent.Client, asJSON bool) error {
 	progress, err := c.GetProgress(ctx, &mobulav1.GetProgressRequest{Scope: mobulav1.Scope_SCOPE_CLUSTER})
 	if err != nil {
@@ -25,15 +25,19 @@ func summarizeAll(ctx context.Context, cmd *cobra.Command, c *agent.Client, asJS
 	jobs := &listing[*mobulav1.JobProgress]{rows: progress.GetJobs()}
 	jobs.cover(progress.GetCoverage())
 	jobs.cover(waiting.GetCoverage())
+	found := fetchTroubles(ctx, c, nil, nil, timeOfNode(waiting), jobs.cover)
 	if err := jobs.tellMissing(cmd, "tasks"); err != nil {
 		return err
 	}
 	if asJSON {
 		return writeJSON(cmd.OutOrStdout(), slices.Concat(
 			object{{"jobs", rowsOf(briefJobColumns(), jobs.rows)}, {"jobs_omitted", progress.GetJobsOmitted()}},
+			object{{"problems", rowsOf(problemColumns(), found.problems)}},
 			waitingFields(waiting), object{{"missing", jobs.missingObjects()}}))
 	}
-	out := &textWriter{w: cmd.OutOrStdout(), err: printList(cmd, "jobs", briefJobColumns(), jobs)}
+	out := &textWriter{w: cmd.OutOrStdout()}
+	found.print(out)
+	out.keep(printList(cmd, "jobs", briefJobColumns(), jobs))
 	if omitted := progress.GetJobsOmitted(); omitted > 0 {
 		out.printf("%d older jobs are left out.\n", omitted)
 	}
