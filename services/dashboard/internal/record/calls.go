@@ -1,8 +1,11 @@
 package record
 
 import (
+	"bytes"
 	"context"
+	"encoding/hex"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -47,6 +50,7 @@ func (c *capture) run(ctx context.Context) {
 	ask[proto.Message](ctx, c, &mobulav1.ListWorkersRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListPlacementGroupsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &mobulav1.ListLibrariesRequest{JobId: job})
+	c.askForDeployments(ctx)
 	ask[proto.Message](ctx, c, &mobulav1.ListEventsRequest{Scope: cluster, JobId: job, Limit: rowsMax})
 	ask[proto.Message](ctx, c, &serversv1.ListServersRequest{})
 	c.askAboutFailures(ctx, progress)
@@ -72,6 +76,18 @@ func (c *capture) run(ctx context.Context) {
 	for _, a := range first(actors.GetActors(), detailsMax) { // An actor has the id of its constructor.
 		ask[proto.Message](ctx, c, &mobulav1.GetTaskRequest{Scope: cluster, TaskId: a.GetRecord().GetActorId()})
 	}
+}
+
+// askForDeployments records the job's own status documents together with the document of Serve that has its
+// deployments. Another job may have published that one.
+func (c *capture) askForDeployments(ctx context.Context) {
+	job := c.job.GetRecord().GetJobId()
+	ask(ctx, c, &mobulav1.ListLibrariesRequest{}, func(r *mobulav1.ListLibrariesResponse) {
+		r.Statuses = slices.DeleteFunc(r.Statuses, func(s *mobulav1.LibraryStatus) bool {
+			hasDeployment := s.GetLibrary() == "serve" && strings.Contains(s.GetJson(), hex.EncodeToString(job))
+			return !hasDeployment && !bytes.Equal(s.GetJobId(), job)
+		})
+	})
 }
 
 // askAboutFailures records the details and the output of the first task of each group of failures.

@@ -1,6 +1,6 @@
 <script lang="ts">
 import { duration, plural } from "../lib/format";
-import type { Problem } from "../lib/problems";
+import type { Problem } from "../lib/sentences";
 
 const FIRST = 6;
 const { problems, now }: { problems: Problem[]; now: number } = $props();
@@ -12,7 +12,7 @@ let all = $state(false);
     <li>
       <b class={problem.severity}><span class="symbol" aria-hidden="true">{problem.severity === "bad" ? "✕" : "▲"}</span>{problem.title}</b>
       <p>{#each problem.sentence as phrase}{#if typeof phrase === "string"}{phrase}{:else}<a href={phrase.href}>{phrase.text}</a>{/if}{/each}</p>
-      <span class="muted">{problem.unixNs ? `${duration(Math.max(1, Math.floor((now - problem.unixNs) / 1e9)) * 1e9)} ago` : "now"}</span>
+      <span class="muted">{problem.unixNs ? `${duration(Math.max(1, Math.floor((now - problem.unixNs) / 1e9)) * 1e9)} ago` : problem.unixNs === 0 ? "now" : ""}</span>
     </li>
   {/each}
 </ul>
@@ -23,7 +23,7 @@ let all = $state(false);
 <style>
   li {
     display: grid;
-    grid-template-columns: 156px minmax(0, 1fr) auto;
+    grid-template-columns: 172px minmax(0, 1fr) auto;
     gap: 12px;
   }
   .symbol {

@@ -42,7 +42,13 @@ const unlisted = $derived(
 
 <Card title={fullName(deployment)}>
   {#snippet tools()}<Status of={stateOf(deployment)} quiet={!live} />{/snippet}
-  {#if deployment.message && (deployment.status === "UNHEALTHY" || deployment.status === "DEPLOY_FAILED")}<pre class="bad">{deployment.message}</pre>{/if}
+  {#if deployment.message && (deployment.status === "UNHEALTHY" || deployment.status === "DEPLOY_FAILED" || deployment.failed_update)}<pre class="bad">{deployment.message}</pre>{/if}
+  {#if deployment.stuck}
+    <p class="wrap"><span class="muted">Stuck since {time((deployment.stuck.time ?? 0) * 1e9)}:</span> <b class="bad">{deployment.stuck.message}</b>. The replica's page shows its stack.</p>
+  {/if}
+  {#if deployment.lost}
+    <p class="wrap"><span class="muted">Lost {plural(deployment.lost.count, "replica")}, the latest at {time((deployment.lost.time ?? 0) * 1e9)}:</span> {deployment.lost.message}</p>
+  {/if}
   {#if deployment.last_error}
     <p class="wrap"><span class="muted">Latest exception, at {time((deployment.last_error.time ?? 0) * 1e9)}:</span> <b class="bad">{deployment.last_error.summary}</b></p>
     {#if deployment.last_error.traceback}<pre>{deployment.last_error.traceback}</pre>{/if}

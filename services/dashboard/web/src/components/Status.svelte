@@ -7,7 +7,19 @@ const LOOKS: [tone: string, symbol: string, states: string[]][] = [
   [
     "bad",
     "✕",
-    ["failed", "failing", "dead", "error", "errored", "unhealthy", "deploy failed", "unreachable", "infeasible"],
+    [
+      "failed",
+      "failing",
+      "dead",
+      "error",
+      "errored",
+      "unhealthy",
+      "deploy failed",
+      "stuck",
+      "rolled back",
+      "unreachable",
+      "infeasible",
+    ],
   ],
   [
     "warn",

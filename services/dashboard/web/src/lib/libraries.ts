@@ -5,6 +5,10 @@ import type { FunctionProgressJson } from "../gen/mobula/v1/activity_pb";
 import type { LibraryStatusJson } from "../gen/mobula/v1/inspect_pb";
 import { duration } from "./format";
 
+/** cmd/mobula/summaryserve.go has the same expression. */
+const REPLICA_CONTROL =
+  /^[^./]+:[^./]+(\.(__ray_ready__|activity|answered|autoscaling_stats|build|check_health|configure|deliver|ping|ping_as|stop|take|watchdog))?$/;
+
 export type Values = Record<string, unknown>;
 
 /** Pairs of an iteration and a value, by metric. */
@@ -112,9 +116,14 @@ export function pacedBy(statuses: LibraryStatusJson[]): (row: FunctionProgressJs
       stages.some((stage) => row.function?.startsWith(stage)));
 }
 
-/** Reports whether a function is a library's own, and runs no code of the user. */
-export function isInternal(row: FunctionProgressJson): boolean {
-  return /^(mobula|ray)\.[\w.<>]+$/.test(row.function ?? "");
+/** Reports whether a function is a library's own, and not one that the user's program calls. */
+export function isInternal(row: { function?: string }): boolean {
+  return /^(mobula|ray)\.[\w.<>]+$/.test(row.function ?? "") || isReplicaControl(row);
+}
+
+/** Reports whether a function is one by which Serve controls a replica. Its name begins with "application:". */
+export function isReplicaControl(row: { function?: string }): boolean {
+  return REPLICA_CONTROL.test(row.function ?? "");
 }
 
 export function remaining(seconds: number | undefined): string {

@@ -1,29 +1,24 @@
-// The problems of a cluster or a job, as sentences. A sentence is a list of texts and links, so that no name is ever
-// parsed as markup.
+// The problems of a cluster or a job, as sentences.
 
 import type { FailureGroupJson, GetProgressResponseJson, GetWaitingResponseJson } from "../gen/mobula/v1/activity_pb";
 import type { LibraryStatusJson } from "../gen/mobula/v1/inspect_pb";
 import type { EventInfoJson, JobInfoJson, NodeInfoJson } from "../gen/mobula/v1/state_pb";
-import { count, duration, num, percent, plural, resources, shortName, shortSite, shortText, words } from "./format";
+import { count, duration, num, plural, resources, shortName, shortSite, shortText, sum, words } from "./format";
 import { hex, short } from "./ids";
+import { isReplicaControl } from "./libraries";
+import type { Restarts } from "./restarts";
 import { href } from "./router.svelte";
-import { errorShare, fullName, isFailing, pageOfDeployment, serveDocument } from "./serve";
+import { firstLine, type Phrase, type Problem, period } from "./sentences";
+import { serveProblems } from "./serveProblems";
 import { pageOfSubmission, reasonOf, type Submission } from "./submissions";
-
-export type Phrase = string | { text: string; href: string };
-
-export interface Problem {
-  severity: "bad" | "warn";
-  title: string;
-  sentence: Phrase[];
-  /** When it began or last happened, Unix time in nanoseconds. */
-  unixNs: number;
-}
 
 export interface Evidence {
   now: number;
   /** Problems that were over before this time are left out. */
   since: number;
+  /** If it is set, the deployments of other jobs are left out. */
+  jobId?: string | undefined;
+  restarts?: Restarts | undefined;
   waiting?: GetWaitingResponseJson | undefined;
   progress?: GetProgressResponseJson | undefined;
   jobs?: JobInfoJson[] | undefined;
@@ -38,6 +33,9 @@ const SILENT_NS = 3e9;
 
 /** A node that was shut down or drained is no problem. */
 const ORDERLY = ["CAUSE_KIND_EXITED", "CAUSE_KIND_DRAINED"];
+
+/** The call that fails in a program whose update of a Serve application fails. */
+const WAIT_FOR_UPDATE = "mobula.serve._controller.ServeController.wait";
 
 /** The titles of the problems that a node reports about its machine and its network. */
 const CONDITIONS: Record<string, string> = {
@@ -69,6 +67,11 @@ export function headline(group: FailureGroupJson): string {
 
 /** Reports whether a failure only follows from another one, or from the user's own request. */
 export function isConsequence(group: FailureGroupJson): boolean {
+  return isListedLast(group) || isServeExit(group);
+}
+
+/** Reports whether the nodes take a failure for a consequence. */
+function isListedLast(group: FailureGroupJson): boolean {
   return (
     Boolean(group.fromArgument) ||
     group.error?.kind === "ERROR_KIND_CANCELLED" ||
@@ -90,10 +93,6 @@ function job(evidence: Evidence, id: string | undefined): Phrase {
     text: jobName(evidence.jobs?.find((row) => row.record?.jobId === id)) || short(hex(id)),
     href: href(`job/${hex(id)}`),
   };
-}
-
-function period(text: string | undefined): string {
-  return text && !/[.…?!]$/.test(text) ? `${text}.` : (text ?? "");
 }
 
 function* stuck(evidence: Evidence): Generator<Problem> {
@@ -153,30 +152,65 @@ function* lostNodes(evidence: Evidence): Generator<Problem> {
   }
 }
 
-function* deployments(evidence: Evidence): Generator<Problem> {
-  for (const status of evidence.libraries ?? []) {
-    if (status.library !== "serve" || !status.live) continue;
-    for (const row of serveDocument(status).deployments) {
-      const link = { text: fullName(row), href: pageOfDeployment(row) };
-      if (isFailing(row)) {
-        const counts = `${count(row.last_minute?.errors)} of ${count(row.last_minute?.requests)}`;
-        const cause = row.last_error ? ` ${period(String(row.last_error.summary).split("\n")[0])}` : "";
-        const sentence = [
-          `${percent(errorShare(row) ?? 0)} of the requests to `,
-          link,
-          ` failed in the last minute (${counts}).${cause}`,
-        ];
-        yield { severity: "bad", title: "Failing requests", unixNs: 0, sentence };
-      }
-      if (row.status === "UNHEALTHY" || row.status === "DEPLOY_FAILED") {
-        const why = period(String(row.message ?? "").split("\n")[0]);
-        yield { severity: "bad", title: "Deployment", unixNs: 0, sentence: [link, ` is not healthy. ${why}`] };
-      }
-    }
+/** The workers of one job are one problem. Those that were killed for their memory have a problem of their own. */
+function* killedWorkers(evidence: Evidence): Generator<Problem> {
+  const deaths = (evidence.events ?? []).filter(
+    ({ source, severity, kind, unixNs }) =>
+      source === "EVENT_SOURCE_WORKER" && severity === "EVENT_SEVERITY_ERROR" && !kind && num(unixNs) > evidence.since,
+  );
+  for (const events of Map.groupBy(deaths, (event) => event.jobId).values()) {
+    const { id, jobId, nodeId, message, unixNs } = events[0] ?? {};
+    const many = events.length > 1;
+    const sentence = [
+      many ? `${count(events.length)} workers` : { text: "A worker", href: href(`worker/${hex(id)}`) },
+      " of ",
+      job(evidence, jobId),
+      ...(many ? [" have died, ", { text: "the latest", href: href(`worker/${hex(id)}`) }] : [" has died"]),
+      " on node ",
+      node(nodeId),
+      `: ${period(firstLine(message).replace(/^worker exited: /, ""))}`,
+    ];
+    yield { severity: "bad", title: "Killed worker", unixNs: num(unixNs), sentence };
   }
 }
 
-function* failures(evidence: Evidence): Generator<Problem> {
+/** The actors of one class in one job are one problem. */
+function* restartedActors(evidence: Evidence): Generator<Problem> {
+  const recent = (evidence.restarts?.rows ?? [])
+    .filter(({ unixNs }) => !unixNs || unixNs > evidence.since)
+    .sort((a, b) => b.unixNs - a.unixNs);
+  for (const rows of Map.groupBy(recent, ({ actor }) => `${actor.jobId} ${actor.class}`).values()) {
+    if (!rows[0]) continue;
+    const { actor, unixNs } = rows[0];
+    const many = rows.length > 1;
+    const times = sum(rows, (row) => row.count);
+    // The cause of a dead actor is that of its death.
+    const cause = actor.status === "ACTOR_STATUS_DEAD" ? "" : firstLine(actor.cause?.message);
+    const sentence = [
+      many ? `${count(rows.length)} actors of ` : "An actor of ",
+      { text: shortName(actor.class) || short(hex(actor.actorId)), href: href(`actor/${hex(actor.actorId)}`) },
+      " in ",
+      job(evidence, actor.jobId),
+      ` ${many ? "have" : "has"} restarted ${times === 1 ? "once" : `${count(times)} times`}`,
+      cause ? `: ${period(shortText(cause))}` : ".",
+    ];
+    yield { severity: "warn", title: "Restarted actor", unixNs: unixNs || Number.NaN, sentence };
+  }
+  if (evidence.restarts?.unchecked) {
+    const sentence = [
+      `${plural(evidence.restarts.unchecked, "older actor was", "older actors were")} not checked for restarts.`,
+    ];
+    yield { severity: "warn", title: "Many actors", unixNs: 0, sentence };
+  }
+}
+
+/** Serve's own calls fail when it stops one of its actors, or when one dies. Other problems report the deaths. */
+export function isServeExit(group: FailureGroupJson): boolean {
+  const isOwn = isReplicaControl(group) || Boolean(group.function?.startsWith("mobula.serve."));
+  return isOwn && group.error?.kind === "ERROR_KIND_ACTOR_DIED";
+}
+
+function* failures(evidence: Evidence, hasFailedUpdate: boolean): Generator<Problem> {
   const submissions =
     evidence.submissions?.filter((row) => row.status === "FAILED" && (row.end_time ?? 0) * 1e6 > evidence.since) ?? [];
   for (const { submission_id: id, end_time, message } of submissions) {
@@ -195,6 +229,7 @@ function* failures(evidence: Evidence): Generator<Problem> {
   for (const { jobId, failures: groups = [], failuresOmitted, lastFailedUnixNs } of evidence.progress?.jobs ?? []) {
     for (const group of groups) {
       if (isConsequence(group) || num(group.lastUnixNs) <= evidence.since) continue;
+      if (hasFailedUpdate && group.function === WAIT_FOR_UPDATE) continue;
       const place = group.location ? ` at ${shortSite(group.location)}` : "";
       const what = [`${plural(group.count, "task")} of `, task(group.error?.taskId, group.function)];
       const varied = group.otherMessages ? "different messages, such as " : "";
@@ -207,7 +242,7 @@ function* failures(evidence: Evidence): Generator<Problem> {
       yield { severity: "bad", title: "Failed tasks", unixNs: num(group.lastUnixNs), sentence };
     }
     // Consequences come last. So if one of them is listed, the groups that were left out are consequences too.
-    if (num(failuresOmitted) && num(lastFailedUnixNs) > evidence.since && !groups.some(isConsequence)) {
+    if (num(failuresOmitted) && num(lastFailedUnixNs) > evidence.since && !groups.some(isListedLast)) {
       const more = plural(failuresOmitted, "more task has", "more tasks have");
       const sentence = [
         "In ",
@@ -259,8 +294,15 @@ function* nodeEvents(evidence: Evidence): Generator<Problem> {
 
 /** Lists the problems: first the work that is stuck now, then what has gone wrong, and last the warnings. */
 export function findProblems(evidence: Evidence): Problem[] {
-  const past = [...failures(evidence), ...nodeEvents(evidence)].sort((a, b) => b.unixNs - a.unixNs);
-  return [...stuck(evidence), ...lostNodes(evidence), ...deployments(evidence), ...past].sort(
+  const ofServe = [...serveProblems(evidence.libraries ?? [], evidence)];
+  const hasFailedUpdate = ofServe.some((problem) => problem.title === "Failed update");
+  const past = [
+    ...failures(evidence, hasFailedUpdate),
+    ...nodeEvents(evidence),
+    ...killedWorkers(evidence),
+    ...restartedActors(evidence),
+  ].sort((a, b) => (b.unixNs || 0) - (a.unixNs || 0));
+  return [...stuck(evidence), ...lostNodes(evidence), ...ofServe, ...past].sort(
     (a, b) => Number(a.severity === "warn") - Number(b.severity === "warn"),
   );
 }

@@ -16,6 +16,7 @@ import LibraryStatus from "../components/LibraryStatus.svelte";
 import Log from "../components/Log.svelte";
 import Notice from "../components/Notice.svelte";
 import Problems from "../components/Problems.svelte";
+import Requests from "../components/Requests.svelte";
 import TaskStream from "../components/TaskStream.svelte";
 import Waiting from "../components/Waiting.svelte";
 import { count, duration, figure, language, num, shortText, time } from "../lib/format";
@@ -23,7 +24,9 @@ import { base64, short } from "../lib/ids";
 import { currentRuns, pacedBy } from "../lib/libraries";
 import { findProblems, jobName } from "../lib/problems";
 import { query, useSource } from "../lib/query.svelte";
+import { restartsQuery } from "../lib/restarts";
 import { href } from "../lib/router.svelte";
+import { deploymentsOf, isOutdated, serveDocument } from "../lib/serve";
 import { pageOfSubmission } from "../lib/submissions";
 import { seriesColor } from "../lib/theme.svelte";
 import { CLUSTER } from "../source/methods";
@@ -41,6 +44,10 @@ const waiting = query("GetWaiting", ofJob);
 const actors = query("ListActors", () => ({ ...ofJob(), newestFirst: true, limit: 200 }), { every: 3 });
 const events = query("ListEvents", () => ({ ...ofJob(), limit: 100 }), { every: 3 });
 const libraries = query("ListLibraries", () => ({ jobId }), { every: 2 });
+// Serve's document belongs to the job that has started the controller, which may be another one.
+const everyLibrary = query("ListLibraries", () => ({}), { every: 3 });
+const troubles = query("ListEvents", () => ({ ...ofJob(), problemsOnly: true, limit: 200 }), { every: 3 });
+const restarts = restartsQuery(() => jobId);
 
 const statuses = $derived(libraries.data?.statuses ?? []);
 const isPaced = $derived(pacedBy(statuses));
@@ -57,8 +64,17 @@ const problems = $derived(
     waiting: waiting.data,
     progress: progress.data,
     jobs: info && [info],
-    events: events.data?.events,
-    libraries: statuses,
+    events: troubles.data?.events,
+    libraries: everyLibrary.data?.statuses,
+    jobId,
+    restarts: restarts.data,
+  }),
+);
+const served = $derived(
+  (everyLibrary.data?.statuses ?? []).flatMap((status) => {
+    const current = Boolean(status.live) && !isOutdated(status, now);
+    const step = serveDocument(status).step_s ?? 0;
+    return step ? deploymentsOf(status, jobId).map((deployment) => ({ deployment, step, current })) : [];
   }),
 );
 const order = $derived(new Map(job?.functions?.map((row, index) => [row.function ?? "", index])));
@@ -68,7 +84,7 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
 <Heading kind="Job" {title}>
   <JobStatus of={record} />
   <span class="push"></span>
-  {#if statuses.length}<a href={href("libraries", { job: id })}>Libraries</a>{/if}
+  {#if statuses.length || served.length}<a href={href("libraries", statuses.length ? { job: id } : { library: "serve" })}>Libraries</a>{/if}
   <a href={href("tasks", { job: id })}>Tasks</a>
   <a href={href("logs", { job: id })}>Logs</a>
   <a href={href("memory", { job: id })}>Memory</a>
@@ -101,6 +117,8 @@ const colorOf = (name: string) => seriesColor(order.get(name) ?? 9);
   </Facts>
 
   {#if problems.length}<Card title="Problems"><Problems {problems} {now} /></Card>{/if}
+
+  {#if served.length}<Requests rows={served} {command} />{/if}
 
   {#each currentRuns(statuses).slice(0, MOST_RUNS) as status}<LibraryStatus {status} />{/each}
 

@@ -15,8 +15,9 @@ import type { JobInfoJson } from "../gen/mobula/v1/state_pb";
 import { count, duration, language, num, plural, time } from "../lib/format";
 import { hex } from "../lib/ids";
 import { completionOf, currentRuns, documentOf } from "../lib/libraries";
-import { findProblems, jobName } from "../lib/problems";
+import { findProblems, isServeExit, jobName } from "../lib/problems";
 import { query, useSource } from "../lib/query.svelte";
+import { restartsQuery } from "../lib/restarts";
 import { href, route, withFilters } from "../lib/router.svelte";
 import { pageOfSubmission, submissionsQuery } from "../lib/submissions";
 import { seriesColor } from "../lib/theme.svelte";
@@ -28,6 +29,15 @@ const HOUR_NS = 3600e9;
 
 const source = useSource();
 const progress = query("GetProgress", () => CLUSTER);
+// Each replica that Serve stops leaves a failed call. Such calls may crowd a job's real failures out of the brief answer.
+const crowded = query(
+  "GetProgress",
+  () => {
+    const job = progress.data?.jobs?.find((row) => num(row.failuresOmitted) && row.failures?.some(isServeExit));
+    return job && { ...CLUSTER, jobId: job.jobId ?? "" };
+  },
+  { every: 5 },
+);
 const waiting = query("GetWaiting", () => CLUSTER);
 const hideInternal = $derived(!route.param("internal"));
 const recent = query("ListJobs", () => ({ limit: 100, hideInternal }), { every: 2 });
@@ -43,6 +53,7 @@ const nodes = query("ListNodes", () => ({}), { every: 2 });
 const troubles = query("ListEvents", () => ({ ...CLUSTER, problemsOnly: true, limit: 200 }), { every: 3 });
 const events = query("ListEvents", () => ({ ...CLUSTER, limit: 50 }), { every: 3 });
 const libraries = query("ListLibraries", () => ({}), { every: 5 });
+const restarts = restartsQuery();
 const submissions = submissionsQuery(
   10,
   () => login.current.state === "in" && Boolean(login.current.session.submissions),
@@ -65,15 +76,18 @@ const problems = $derived(
     now,
     since: now - HOUR_NS,
     waiting: waiting.data,
-    progress: progress.data,
+    progress: {
+      jobs: (progress.data?.jobs ?? []).map((job) => crowded.data?.jobs?.find((row) => row.jobId === job.jobId) ?? job),
+    },
     jobs,
     nodes: nodes.data?.nodes,
     events: troubles.data?.events,
     libraries: libraries.data?.statuses,
+    restarts: restarts.data,
     submissions: submissions.data,
   }),
 );
-const checks = [progress, waiting, recent, nodes, troubles, libraries, submissions];
+const checks = [progress, waiting, recent, nodes, troubles, libraries, restarts, submissions];
 const alive = $derived(nodes.data?.nodes?.filter((node) => node.record?.status !== "NODE_STATUS_DEAD").length);
 </script>
 

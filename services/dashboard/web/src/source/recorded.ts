@@ -153,6 +153,11 @@ export function recordedSource(record: JobRecord): Source {
       if (!task) throw notRecorded();
       return { task };
     },
+    ListLibraries(want) {
+      // An earlier version has recorded only the job's own documents.
+      const same = (request: Request<"ListLibraries">) => request.jobId === want.jobId;
+      return answers("ListLibraries", has("ListLibraries", same) ? same : undefined)[0];
+    },
     Explain: (want) => answers("Explain", (request) => request.id === want.id)[0],
   };
 
