@@ -10,6 +10,7 @@ import {
 } from "./dashboard.js";
 import { Driver, splitAddresses, wantsReconnection } from "./driver.js";
 import { MobulaError } from "./errors.js";
+import { FailureWatch } from "./failure-watch.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
 import { GoSetup } from "./go-setup.js";
@@ -357,8 +358,8 @@ export async function put<T>(value: T, options: WaitOptions = {}): Promise<Ref<T
 }
 
 /**
- * Waits for the value of a ref, or for the values of several refs in their order. It rejects with the error of the
- * first ref that failed.
+ * Waits for the value of a ref, or for the values of several refs in their order. It rejects as soon as one ref has
+ * failed. If several have already failed, the error is that of the first in the list.
  */
 export function get<T>(ref: Ref<T>, options?: WaitOptions): Promise<T>;
 export function get<T extends readonly Ref<unknown>[]>(
@@ -372,8 +373,16 @@ export async function get(refs: Ref<unknown> | readonly Ref<unknown>[], options:
   for (const { session, entry } of held) session.ask(entry, "value");
   const left = countdown(options);
   const values: unknown[] = [];
-  for (const one of held) values.push(await getValue(one, left(), found));
-  return values;
+  const watch = new FailureWatch(held, options.signal);
+  try {
+    for (const one of held) values.push(await getValue(one, { ...left(), signal: watch.signal }, found));
+    return values;
+  } catch (error) {
+    if (error === watch) await getValue(await watch.first(), left(), found); // It throws.
+    throw error;
+  } finally {
+    watch.close();
+  }
 }
 
 /**

@@ -37,6 +37,20 @@ after(async () => {
   rmSync(scratch, { recursive: true });
 });
 
+test("get of a list rejects when a later ref fails, although an earlier one never ends", async () => {
+  const never = sleep.options({ numCpus: 0 }).remote(3600);
+  const failing = python("add").remote(1, "text");
+  const later = python("add").remote(1);
+  for (const refs of [
+    [never, failing],
+    [never, failing],
+  ])
+    await assert.rejects(mobula.get(refs, { timeoutMs: 120_000 }), /unsupported operand/);
+  await mobula.wait([later]);
+  await assert.rejects(mobula.get([never, later, failing], { timeoutMs: 120_000 }), /missing 1 required/);
+  mobula.cancel(never, { force: true });
+});
+
 test("a function of Python is called, and refs are arguments", async () => {
   const three = add.remote(1, 2);
   assert.equal(await mobula.get(add.remote(three, await mobula.put(4))), 7);

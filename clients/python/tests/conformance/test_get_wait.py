@@ -68,6 +68,47 @@ def test_get_raises_the_first_failure_without_waiting_for_the_rest(sleep):
     ray.cancel(slow, force=True)
 
 
+@pytest.mark.parametrize("where", ["the driver", "a task that has borrowed the refs"])
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_get_raises_a_later_failure_while_an_earlier_call_still_runs(where, has_failed):
+    @ray.remote(num_cpus=0)
+    class Rank:
+        def step(self, seconds, error):
+            time.sleep(seconds)
+            raise error
+
+    def outcome(refs):
+        with pytest.raises((KeyError, GetTimeoutError)) as caught:
+            ray.get(refs, timeout=120)
+        return isinstance(caught.value, KeyError)
+
+    ranks = [Rank.remote(), Rank.remote()]
+    refs = [ray.put(1), ranks[0].step.remote(3600, OSError()), ranks[1].step.remote(0.3, KeyError())]
+    if has_failed:
+        ray.wait(refs[2:])
+    began = time.monotonic()
+    assert outcome(refs) if where == "the driver" else ray.get(ray.remote(outcome).remote(refs))
+    assert time.monotonic() - began < 100
+    ray.kill(ranks[0])
+
+
+def test_get_raises_the_first_of_the_calls_that_have_already_failed():
+    @ray.remote(num_cpus=0)
+    def fail(error):
+        raise error
+
+    @ray.remote
+    def first_error(borrowed):
+        own = fail.remote(OSError())
+        ray.wait([own])
+        with pytest.raises((KeyError, OSError)) as caught:
+            ray.get([*borrowed, own])
+        return isinstance(caught.value, KeyError)
+
+    ray.wait([earlier := fail.remote(KeyError())])
+    assert ray.get(first_error.remote([earlier]))
+
+
 def test_get_twice_gives_equal_values(sleep):
     ref = sleep.remote(0, {"a": [1]})
     assert ray.get(ref) == ray.get(ref)

@@ -45,8 +45,9 @@ def get(object_refs: Any, *, timeout: float | None = None, _use_object_store: bo
         GetTimeoutError: the timeout has passed. The tasks keep running.
         ValueError: the argument is neither a ref nor a list.
         TypeError: an item of the list is not a ref.
-        Exception: the error of the first failed ref, without waiting for later refs. If a task raised an exception, the
-            error is both a RayTaskError and an instance of that exception's class.
+        Exception: a ref has failed. The call does not wait for the other refs. If several have already failed, it is
+            the error of the first in the list. If a task raised an exception, the error is both a RayTaskError and an
+            instance of that exception's class.
 
     Examples:
         >>> import mobula

@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Callable, Iterable
 
 from mobula._gen import session_pb2, value_pb2
+from mobula._session.failure_watch import ERROR_PREFIX, FailureWatch
 from mobula._session.failures import Failures
 from mobula._session.shared_types import (
-    FORMAT_ERROR,
     IDS_MAX,
     INDEX_0,
     OVERFLOW_CACHE,
@@ -28,8 +28,6 @@ from mobula._wire.frames import HEADER, frame, varint
 from mobula._wire.hot import Core
 from mobula._wire.locks import Lock
 
-_ERROR = tags.VALUE_FORMAT + bytes((FORMAT_ERROR,))
-"""The prefix of an encoded error value, which is its format field."""
 _ONE_OBJECT = tags.OBJECT_IDS + tags.OBJECT_ID
 _ASKED_ONE = tags.BLOCKED_ASKED + bytes((len(_ONE_OBJECT) + 20,)) + _ONE_OBJECT
 
@@ -66,6 +64,7 @@ class Objects(Core):
         self._overflow_bytes = 0
         self._unseen = {}
         self.failures = Failures(self, self._values, self._unseen, unhandled)
+        self._failure_watches: set[FailureWatch] = set()  # of the gets of lists that wait
         self._consumed = 0
         self._granted = RESULT_WINDOW
         self.urgent = False  # the output has a frame that must be written immediately
@@ -117,7 +116,7 @@ class Objects(Core):
         target = self._pending.get(result.sequence)
         if target is None:
             return  # already handled before an interrupt; see the package docstring
-        if value[:2] == _ERROR:
+        if value[:2] == ERROR_PREFIX:
             self.failures.note(target if type(target) is bytes else target.task_id + U32(result.index), value)
         if type(target) is bytes:
             self._settle(target, value)
@@ -180,6 +179,9 @@ class Objects(Core):
         # also for a known value, because an interrupt may have skipped this call; a waiter requests a missing value
         # itself
         self._tell(oid)
+        if self._failure_watches and value[:2] == ERROR_PREFIX:
+            for watch in self._failure_watches:
+                watch.note(oid)
         if oid in self._callbacks:
             if value:
                 self._fire(oid)

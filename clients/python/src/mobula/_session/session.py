@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import socket
@@ -16,6 +17,7 @@ from typing import TYPE_CHECKING
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.batching import pause_for, results_ahead
 from mobula._session.connection import Connection
+from mobula._session.failure_watch import FailureWatch
 from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
 from mobula._session.polling import new_poller
 from mobula._session.shared_types import (
@@ -57,6 +59,9 @@ _READ_BACK_SECONDS = 5.0
 
 Otherwise this process would have had a copy.
 """
+_EARLIER_ERROR_SECONDS = 0.1
+"""How long a get that knows of a failure waits for an earlier object that it has requested. That one may have failed
+long ago, and its error comes first."""
 _RELEASES = 64
 """When this many releases are pending, the next submit or put sends them."""
 _SHARING_CALLS = 64  # limits.md: sharingCalls
@@ -361,9 +366,11 @@ class Session(Connection):
     ) -> list[Stored]:
         """Waits for objects and returns their values in the order of ids.
 
-        The list stops after the first error, so its last entry then has FORMAT_ERROR. The end of the session is
-        reported as such an error. If release_cpu is false, a task keeps its CPUs while it waits. Use that for objects
-        that the node already has. Before each wait, ``meanwhile`` is called with the values that have arrived so far.
+        If an object fails, the get waits for no other object. The list then ends early, and its last entry is the first
+        known error, with FORMAT_ERROR. The end of the session is reported as such an error.
+
+        If release_cpu is false, a task keeps its CPUs while it waits. Use that for objects that the node already has.
+        Before each wait, ``meanwhile`` is called with the values that have arrived so far.
 
         Raises:
             GetTimeout: some values had not arrived after timeout seconds.
@@ -372,30 +379,50 @@ class Session(Connection):
         values = self._values
         asked = False
         began = 0.0
+        watch = None
         got: list[Stored] = []
-        for at, oid in enumerate(ids):
-            value = values.get(oid)
-            if not value:
-                if not asked:
-                    asked = True
-                    began = time.monotonic()
-                    self.ask(ids[at:], True)
-                if meanwhile is not None and got:
-                    meanwhile(got)
-                pause = None
-                if deadline is None and self.role == session_pb2.ROLE_DRIVER and len(self._pending) > 1:
-                    pause = partial(self._pause_before, oid, len(ids) - at, began)
-                value = self._await(oid, deadline, timeout, release_cpu=release_cpu, pause=pause)
-            try:
-                stored = self.payloads.open(oid, value)  # type: ignore[arg-type]
-            except Moved:
-                stored = self.get((oid,), timeout, release_cpu=release_cpu)[0]
-            got.append(stored)
-            if stored.format == FORMAT_ERROR:
-                self.failures.handled(ids)
-                break
+        try:
+            for at, oid in enumerate(ids):
+                value = values.get(oid)
+                if not value:
+                    if not asked:
+                        asked = True
+                        began = time.monotonic()
+                        self.ask(ids[at:], True)
+                        if at + 1 < len(ids):
+                            with self._lock:
+                                self._failure_watches.add(watch := FailureWatch(ids[at:], values))
+                    if meanwhile is not None and got:
+                        meanwhile(got)
+                    pause = None
+                    if deadline is None and self.role == session_pb2.ROLE_DRIVER and len(self._pending) > 1:
+                        pause = partial(self._pause_before, oid, len(ids) - at, began)
+                    value = self._await(oid, deadline, timeout, release_cpu=release_cpu, pause=pause, watch=watch)
+                try:
+                    stored = self.payloads.open(oid, value) if value else self._first_error(ids, watch, began)  # type: ignore[arg-type]
+                except Moved:
+                    stored = self.get((oid,), timeout, release_cpu=release_cpu)[0]
+                got.append(stored)
+                if stored.format == FORMAT_ERROR:
+                    self.failures.handled(ids)
+                    break
+        finally:
+            if watch is not None:
+                with self._lock:
+                    self._failure_watches.discard(watch)
         self.forget_unheld(ids)
         return got
+
+    def _first_error(self, ids: Sequence[bytes], watch: FailureWatch, began: float) -> Stored:
+        """Returns the first error of a get that has requested its objects at the time ``began``."""
+        with contextlib.suppress(GetTimeout):
+            for oid in ids:
+                if oid == watch.first:
+                    break
+                if oid in self._asked:
+                    self._await(oid, began + _EARLIER_ERROR_SECONDS, None, release_cpu=False, pause=None)
+        assert watch.first is not None
+        return self.get((watch.first,), release_cpu=False)[0]
 
     def _pause_before(self, oid: bytes, wanted: int, began: float) -> float:
         """Returns how long a get may pause before it reads.
@@ -422,8 +449,9 @@ class Session(Connection):
         *,
         release_cpu: bool,
         pause: Callable[[], float] | None,
+        watch: FailureWatch | None = None,
     ) -> bytes:
-        """Waits for the value of a requested object."""
+        """Waits for the value of a requested object. It returns an empty value if the watch has seen a failure."""
         if deadline is not None and self._overflowing and self._values.get(oid) == READY:
             deadline = max(deadline, time.monotonic() + _READ_BACK_SECONDS)
         while True:
@@ -431,6 +459,11 @@ class Session(Connection):
             if value:
                 return value  # type: ignore[return-value]
             waiter = Waiter()
+            if watch is not None:
+                with self._lock:
+                    if watch.first is not None:
+                        return b""
+                    watch.waiter = waiter
             waiter.pause = None if oid in self._asked else pause  # the answer to a request comes at once
             if not self.expect(waiter, oid):
                 self.ask((oid,), True)
@@ -438,7 +471,7 @@ class Session(Connection):
             try:
                 came = self.wait_for(waiter, deadline, release_cpu=release_cpu)
             finally:
-                if waiter.need > 0:
+                if waiter.need > 0 or (watch is not None and watch.first is not None):
                     self.unpark(waiter, (oid,))
             if not came:
                 raise GetTimeout(f"object {oid.hex()} was not ready within {timeout} s")
