@@ -11,11 +11,13 @@ from mobula.data._arguments import check_count, column_names
 from mobula.data._dataset import Dataset
 from mobula.data._io.files import FileOptions, Files, FileShuffleConfig, ReadOptions
 from mobula.data._io.paths import Path, Paths
+from mobula.data._io.table_formats import delta_versions, lance_versions
 from mobula.data._io.table_formats.delta_files import DeltaFolder
 from mobula.data._io.table_formats.delta_reading import DeltaScanSource, DeltaSource, PartitionFilters, needs_scan
 from mobula.data._io.table_formats.iceberg_reading import IcebergSource, load_table
-from mobula.data._io.table_formats.lance import LanceSource
+from mobula.data._io.table_formats.lance_reading import LanceSource
 from mobula.data._io.table_formats.libraries import location, require
+from mobula.data._io.table_formats.source import TableSource
 from mobula.data._io.webdataset import ALLOWS_PICKLES, Choice, Decoding, Renaming, ShardReader, WebDatasetSource
 from mobula.data._reading import _read, _read_files
 
@@ -96,15 +98,19 @@ def read_delta(
     names = None if columns is None else column_names("columns", columns)
     folder = DeltaFolder.of(location(path), storage_options, filesystem)
     table = folder.table(version)
+    source: TableSource
     if not needs_scan(table):
         order = FileShuffleConfig() if isinstance(shuffle, str) else shuffle
-        return _read(DeltaSource(folder, table, names, partition_filters, include_paths, order), options)
-    if filesystem is not None or partition_filters is not None or shuffle or include_paths:
+        source = DeltaSource(folder, table, names, partition_filters, include_paths, order)
+    elif filesystem is not None or partition_filters is not None or shuffle or include_paths:
         raise ValueError(
             "a table with features such as deletion vectors or mapped columns is not read file by file, "
             "so it cannot be read with filesystem, partition_filters, shuffle or include_paths"
         )
-    return _read(DeltaScanSource(folder, table, names), options)
+    else:
+        source = DeltaScanSource(folder, table, names)
+    source.reads = [delta_versions.read_of(folder, table, is_chosen=version is not None)]
+    return _read(source, options)
 
 
 def read_lance(
@@ -127,7 +133,8 @@ def read_lance(
         columns: the columns to read. The default is all columns.
         filter: a condition in Lance's SQL, such as ``"width > 100"``. The default is all rows.
         storage_options: the settings with which Lance opens the storage, such as credentials.
-        scanner_options: further arguments of Lance's ``LanceDataset.scanner``.
+        scanner_options: further arguments of Lance's ``LanceDataset.scanner``. The default of "blob_handling" is
+            "all_binary", so a blob column has its bytes.
         **options: the number of blocks, and the resources of the tasks. See `ReadOptions`.
     """
     require("read_lance", "lance", "lance")
@@ -141,9 +148,13 @@ def read_lance(
         if value is not None and scanner.setdefault(name, value) is not value:
             raise ValueError(f"{name} is given both as an argument and in scanner_options")
     storage = None if storage_options is None else dict(storage_options)
-    return _read(
-        LanceSource([lance.dataset(each, version, storage_options=storage) for each in uris], scanner), options
-    )
+    datasets = [lance.dataset(each, version, storage_options=storage) for each in uris]
+    source = LanceSource(datasets, scanner)
+    source.reads = [
+        lance_versions.read_of(dataset, each, storage, is_chosen=version is not None)
+        for dataset, each in zip(datasets, uris, strict=True)
+    ]
+    return _read(source, options)
 
 
 def read_webdataset(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, Unpack
+from typing import TYPE_CHECKING, Any, Literal, Unpack, cast
 
 from mobula._library_api.ray_options import ray_keywords
 from mobula.data._arguments import check_count, check_known, column_names
@@ -13,18 +13,22 @@ from mobula.data._io.paths import Path
 from mobula.data._io.sink import SaveMode
 from mobula.data._io.table_formats.delta_files import DeltaFolder
 from mobula.data._io.table_formats.delta_writing import DeltaTransaction
+from mobula.data._io.table_formats.iceberg_files import Removal
 from mobula.data._io.table_formats.iceberg_reading import load_table
-from mobula.data._io.table_formats.iceberg_writing import Change, IcebergTransaction, Removal, upsert_keys
-from mobula.data._io.table_formats.lance import LanceTransaction
+from mobula.data._io.table_formats.iceberg_writing import Change, IcebergTransaction, upsert_keys
+from mobula.data._io.table_formats.lance_writing import LanceTransaction
 from mobula.data._io.table_formats.libraries import location, require
-from mobula.data._io.table_formats.sink import SampleSchema, TableSink, checked_mode
+from mobula.data._io.table_formats.sink import Runner, SampleSchema, TableSink, checked_mode
 from mobula.data._io.write_nodes import Rewrite
 from mobula.data._lazy import pa
+from mobula.data._provenance import Provenance
 from mobula.data._writing import Writing
 from mobula.data.expressions import Expr
 
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
+
+    from mobula.data._dataset import Dataset
 
 
 class TableWriting(Writing):
@@ -32,6 +36,9 @@ class TableWriting(Writing):
 
     def _write_table(self, sink: TableSink[Any], options: ComputeOptions) -> None:
         self._write(SampleSchema(self._plan, sink.begin), sink, options)
+
+    def _runner(self, compute: Compute) -> Runner:
+        return lambda work: self._collect(Rewrite(work, compute))
 
     @ray_keywords(refused={"catalog": None})
     def write_iceberg(
@@ -58,8 +65,10 @@ class TableWriting(Writing):
                 keys of the new rows, and adds the others.
             overwrite_filter: an overwrite removes only the rows for which this expression is true. By default it
                 removes all rows.
-            upsert_kwargs: a dict with "join_cols", "case_sensitive" and "branch". The default of "join_cols" is the
-                table's identifier fields.
+            upsert_kwargs: a dict with "join_cols", "keep_missing_columns", "case_sensitive" and "branch". The default
+                of "join_cols" is the table's identifier fields. If "keep_missing_columns" is true, a replaced row
+                keeps its values in the columns that the dataset lacks. Otherwise they become null, with a warning
+                unless you give False.
             overwrite_kwargs: a dict with "branch" and "case_sensitive". With a filter, "case_sensitive" cannot be
                 false.
             **options: the resources and the concurrency of the tasks. See `ComputeOptions`.
@@ -73,17 +82,28 @@ class TableWriting(Writing):
         ]:
             if is_given and chosen != needed:
                 raise ValueError(f'{name} needs mode="{needed}", but the mode is "{chosen}"')
-        check_known("upsert_kwargs", upsert_kwargs or {}, ["join_cols", "case_sensitive", "branch"])
+        check_known(
+            "upsert_kwargs", upsert_kwargs or {}, ["join_cols", "keep_missing_columns", "case_sensitive", "branch"]
+        )
         check_known("overwrite_kwargs", overwrite_kwargs or {}, ["case_sensitive", "branch"])
         further: Mapping[str, Any] = upsert_kwargs or overwrite_kwargs or {}
         is_case_sensitive = further.get("case_sensitive", True)
+        keeps = further.get("keep_missing_columns")
+        if keeps is not None and not isinstance(keeps, bool):
+            raise TypeError(f"keep_missing_columns must be True or False, not {keeps!r}")
         removal = None if overwrite_filter is None else _removal(overwrite_filter, is_case_sensitive)
         compute = Compute.of("WriteIceberg", options)
         table = _existing_iceberg_table(table_identifier, catalog_kwargs)
         keys = upsert_keys(table, further.get("join_cols"), is_case_sensitive) if chosen == SaveMode.UPSERT else ()
-        change = Change(chosen, further.get("branch") or "main", snapshot_properties or {}, removal, keys)
-        transaction = IcebergTransaction(table, change, lambda work: self._collect(Rewrite(work, compute)))
-        self._write_table(TableSink("Iceberg", chosen, transaction), options)
+        branch = further.get("branch") or "main"
+        change = Change(chosen, branch, snapshot_properties or {}, removal, keys, warns=bool(keys) and keeps is None)
+        transaction = IcebergTransaction(table, change, self._runner(compute), Provenance.of(self._plan).reads)
+        rows = self
+        if keeps and self.context.checkpoint_config is None:  # The write refuses a checkpoint before any work.
+            from mobula.data._upserts import completed
+
+            rows = completed(cast("Dataset", self), table, branch, keys, compute)
+        rows._write_table(TableSink("Iceberg", chosen, transaction), options)
 
     @ray_keywords(refused={"catalog": None})
     def write_delta(
@@ -127,6 +147,7 @@ class TableWriting(Writing):
             column_names("partition_by", partition_by or ()),
             schema_mode == "merge",
             {"name": name, "description": description},
+            Provenance.of(self._plan).reads,
         )
         self._write_table(TableSink("Delta", chosen, transaction), options)
 
@@ -170,7 +191,8 @@ class TableWriting(Writing):
             "data_storage_version": data_storage_version,
             "storage_options": None if storage_options is None else dict(storage_options),
         }
-        transaction = LanceTransaction(location(path), chosen, given, arguments)
+        run = self._runner(Compute.of("WriteLance", options))
+        transaction = LanceTransaction(location(path), chosen, given, arguments, run, Provenance.of(self._plan).reads)
         self._write_table(TableSink("Lance", chosen, transaction, min(min_rows_per_file, max_rows_per_file)), options)
 
 

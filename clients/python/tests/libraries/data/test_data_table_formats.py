@@ -65,6 +65,7 @@ def test_a_condition_keeps_its_meaning_in_sql():
     [
         (["1"], pa.int64()),
         ([0.5], pa.int64()),
+        ([10], pa.decimal128(3, 2)),
         ([[2**40]], pa.list_(pa.int32())),
         ([{"a": 1, "b": 2}], pa.struct({"a": pa.int64()})),
         ([datetime.datetime(2024, 1, 1)], pa.timestamp("us", "UTC")),

@@ -43,6 +43,7 @@ class Iceberg:
         self.catalog_kwargs = {"name": "lake", "uri": f"sqlite:///{folder}/catalog", "warehouse": f"file://{folder}"}
         self.catalog = load_catalog(**self.catalog_kwargs)
         self.catalog.create_namespace("shop")
+        self.path = folder / "shop" / "sales"
 
     def create(self, schema, partition_by=None):
         with self.catalog.create_table("shop.sales", schema).update_spec() as update:

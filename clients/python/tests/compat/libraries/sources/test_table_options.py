@@ -109,7 +109,7 @@ def test_options_of_write_delta(tmp_path):
     points = [None] * 4 + [{"x": 1, "y": None}, {"x": None, "y": "up"}]
     assert [row["point"] for row in by_id(table.rows())] == points and table.version() == 2
     assert by_id(table.read().take_all()) == by_id(table.rows())
-    assert not list(table.path.glob("_staged*/*"))
+    assert not list(table.path.glob("staged*"))
     for row in {"kind": "d", "other": 1.5}, {"kind": "e", "at": datetime.datetime(2024, 1, 1)}:
         table.write(data.from_items([row]), mode="overwrite", filesystem=pa.fs.LocalFileSystem())
         assert table.rows() == [row]
@@ -250,7 +250,8 @@ def test_options_of_write_iceberg(tmp_path):
     assert (ids(table.rows()), table.version()) == ([3, 5, 6, 7], version + 1)
     assert table.open().current_snapshot().summary["source"] == "test"
     changes = data.from_items([{"id": 5, "a": 50}, {"id": 8, "a": 80}, {"id": 7, "a": 70}])
-    table.write(changes, mode="upsert", upsert_kwargs={"join_cols": ["ID"], "case_sensitive": False})
+    with pytest.warns(UserWarning, match="erases"):
+        table.write(changes, mode="upsert", upsert_kwargs={"join_cols": ["ID"], "case_sensitive": False})
     rows = [(row["id"], row["a"], row["new"]) for row in by_id(table.rows())]
     assert rows == [(3, None, None), (5, 50, None), (6, 6, None), (7, 70, None), (8, 80, None)]
     table.open().manage_snapshots().create_branch(table.open().current_snapshot().snapshot_id, "trial").commit()

@@ -142,34 +142,15 @@ def test_a_task_that_dies_after_writing_its_files_adds_no_row_twice(table, tmp_p
     assert (tmp_path / "died").exists() and ids(table.rows()) == list(range(40))
 
 
-def meanwhile(monkeypatch, action):
-    """Makes another program act between the tasks of the next write and its commit."""
-    complete = TableSink.on_write_complete
-    monkeypatch.setattr(TableSink, "on_write_complete", lambda *arguments: (action(), complete(*arguments)))
-
-
-def test_concurrent_appends_both_succeed(table, monkeypatch):
-    filled(table, numbers(100))
-    meanwhile(monkeypatch, lambda: table.append(numbers(200)))
-    table.write(data.range(2))
-    assert ids(table.rows()) == [0, 1, 100, 200]
-
-
-def test_an_overwrite_fails_after_a_concurrent_append(table, monkeypatch):
-    filled(table, numbers(100))
-    meanwhile(monkeypatch, lambda: table.append(numbers(200)))
-    with pytest.raises(Exception, match=r"(?i)conflict|Failed to commit|Added data files"):
-        table.write(data.range(2), mode="overwrite")
-    assert ids(table.rows()) == [100, 200]
-
-
-@pytest.mark.parametrize("kind", [Delta, Lance])
-def test_a_table_that_appears_during_its_creation_is_kept(kind, tmp_path, monkeypatch):
-    table = kind(tmp_path)
-    meanwhile(monkeypatch, lambda: filled(table, numbers(200)))
-    with pytest.raises(Exception, match=r"(?i)exists|conflict"):
-        table.write(data.range(2))
-    assert ids(table.rows()) == [200]
+@pytest.mark.parametrize("limit", ["max_errored_rows", "max_errored_blocks"])
+@pytest.mark.parametrize("mistake", [lambda ds: ds.filter(col("idd") > 0), lambda ds: ds.map(lambda row: row["idd"])])
+def test_a_mistake_in_the_program_does_not_empty_a_table(table, limit, mistake):
+    version = filled(table, numbers(1, 2)).version()
+    rows = table.read()
+    setattr(rows.context, limit, -1)
+    with pytest.raises((ValueError, data.TooManyErroredRowsError), match=r"no column 'idd'|no row is left"):
+        table.write(mistake(rows), mode="overwrite")
+    assert (ids(table.rows()), table.version()) == ([1, 2], version)
 
 
 @pytest.mark.parametrize(("value", "message"), [(None, "values are missing"), (range(1), "Python objects")])

@@ -167,11 +167,19 @@ class DeltaScanSource(TableSource):
     def __init__(self, folder: DeltaFolder, table: Any, columns: Sequence[str] | None) -> None:
         super().__init__(pa.schema(table.schema().to_arrow()), columns)
         self._folder = folder
+        self._table = table
         self._version = table.version()
         self._size = sum(pa.table(table.get_add_actions())["size_bytes"].to_pylist())
 
     def _pieces(self) -> list[Piece]:
-        predicate = None if self._condition is None else to_sql(self._condition, '"')
+        predicate = None
+        if self._condition is not None:
+            if not self._table.file_uris(file_pruning_predicate=to_sql(self._condition, '"')):
+                return []
+            # The engine cannot be given a list of files. A condition on partition columns selects whole files.
+            partition_columns = self._table.metadata().partition_columns
+            of_files = restricted(self._condition, lambda each: each.column in partition_columns)
+            predicate = None if of_files is None else to_sql(of_files, '"')
         return [Piece(partial(_scan, self._folder, self._version, self._schema.names, predicate), None, self._size)]
 
     def paths(self) -> list[str]:

@@ -3,181 +3,306 @@
 Usually the tasks write the table's Parquet files, and the driver adds them to the log. This method cannot check
 constraints, compute generated columns, or change the schema in the same commit as an append. In those cases the tasks'
 files are temporary, and the driver passes their rows to deltalake's writer.
+
+The table may change while the tasks run, so each attempt of the commit loads it again, and chooses the method again.
 """
 
 from __future__ import annotations
 
 import contextlib
-import datetime
-import json
-import math
 import time
 import uuid
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, NamedTuple
-from urllib.parse import quote
+from typing import Any
 
 from mobula._library_api.storage import redact
 from mobula.data._blocks import tables
-from mobula.data._blocks.columns import Column
-from mobula.data._blocks.keys import Groups
-from mobula.data._blocks.tables import Block
-from mobula.data._engine.task import TaskContext
-from mobula.data._io.paths import NULL_FOLDER
 from mobula.data._io.sink import SaveMode
-from mobula.data._io.table_formats import schemas
+from mobula.data._io.table_formats import delta_versions, schemas
 from mobula.data._io.table_formats.delta_files import DeltaFolder
+from mobula.data._io.table_formats.delta_parquet import FileWriter, WrittenFile, partition_value
+from mobula.data._io.table_formats.delta_versions import DeltaState
 from mobula.data._io.table_formats.sink import Writer
+from mobula.data._io.table_formats.versions import READ_AGAIN, TableRead, attempts, deleted_file, states_read
 from mobula.data._lazy import pa, pc
 
-_FILE_BYTES = 128 << 20
-"""A task buffers about this many bytes of rows before it writes their files."""
-_COLUMNS_WITH_STATISTICS = 32
-_TEXT_BOUND_MAX = 64
 _PLAIN_FEATURES = frozenset({"appendOnly", "invariants", "timestampNtz", "deletionVectors"})
 """The table features that need no support from a writer that only adds files, unless the schema has invariants."""
-
-
-class WrittenFile(NamedTuple):
-    """A Parquet file, with its path within the table, and its partition values and statistics as the log has them."""
-
-    path: str
-    size: int
-    partition: dict[str, str | None]
-    statistics: str
+_STAGED = "staged-"
+"""The prefix of temporary files. vacuum would never delete a file whose name begins with an underscore."""
+_WRITE_ID = "mobulaWriteId"
+"""The entry of a commit by which a write recognizes it, if the commit has succeeded but reported an error."""
 
 
 class DeltaTransaction:
-    """Creates a table, replaces its rows, or adds rows to it. ``labels`` name and describe a new table."""
+    """Creates a table, replaces its rows, or adds rows to it.
+
+    ``labels`` name and describe a new table. ``reads`` are the tables from which the rows come.
+    """
 
     def __init__(
         self,
         folder: DeltaFolder,
         mode: SaveMode,
-        partition_by: Sequence[str] | None,
+        partition_by: Sequence[str],
         adds_columns: bool,
         labels: Mapping[str, Any],
+        reads: Iterable[TableRead],
     ) -> None:
-        from deltalake import DeltaTable
-
         self._folder = folder
         self._mode = mode
+        self._chosen_partitions = list(partition_by)
         self._adds_columns = adds_columns
         self._labels = labels
-        self._table: Any = folder.table() if DeltaTable.is_deltatable(folder.uri, folder.storage_options) else None
-        self._partition_by = list(self._table.metadata().partition_columns if self._table else partition_by or ())
-        if partition_by and list(partition_by) != self._partition_by:
+        self._id = str(uuid.uuid4())
+        self._unclear_errors = 0
+        self._first: Any = folder.latest()
+        self._given = pa.schema([])
+        self._writer = FileWriter(folder, self._given, self._partition_by(self._first), "")
+        if self._first is None:
+            return
+        if mode == SaveMode.OVERWRITE:
+            self._check_reads(states_read(reads, delta_versions.place(folder)))
+        if not _takes_files(self._first) or mode == SaveMode.OVERWRITE:
+            self._check_writable(self._first, _schema_of(self._first))
+
+    def _check_reads(self, states: Sequence[DeltaState]) -> None:
+        now = DeltaState.of(self._first)
+        for then in states:
+            # A program may drop the table that it has read, and create an empty one.
+            is_new = then.table_id != now.table_id and not self._first.file_uris()
+            if not is_new and not delta_versions.is_unchanged(self._folder, then, now):
+                raise self._conflict(f"has changed since its version {then.version} was read")
+
+    def _conflict(self, what: str) -> Exception:
+        from deltalake.exceptions import CommitFailedError
+
+        error: Exception = CommitFailedError(f"conflict: the table at {redact(self._folder.uri)} {what}. {READ_AGAIN}")
+        return error
+
+    def _partition_by(self, table: Any) -> list[str]:
+        names = list(table.metadata().partition_columns) if table else self._chosen_partitions
+        if self._chosen_partitions not in ([], names):
             raise ValueError(
-                f"the table at {redact(folder.uri)} is partitioned by {self._partition_by}, "
-                f"which a write cannot change to {list(partition_by)}"
+                f"the table at {redact(self._folder.uri)} is partitioned by {names}, "
+                f"which a write cannot change to {self._chosen_partitions}"
             )
-        self._schema = pa.schema([])
-        self._is_direct = True
+        return names
+
+    def _check_writable(self, table: Any, schema: pa.Schema) -> None:
+        """Raises the error with which deltalake's writer would refuse the table, whatever the rows are.
+
+        The writer checks the table before it reads the rows. It commits nothing here, because reading them fails.
+        """
+
+        def no_rows() -> Iterator[pa.RecordBatch]:
+            yield from ()
+            raise RuntimeError(self._id)
+
+        try:
+            self._write_with_deltalake(table, pa.RecordBatchReader.from_batches(schema, no_rows()))
+        except Exception as error:
+            if self._id not in str(error):
+                error.add_note(f"deltalake cannot make this change to the table at {redact(self._folder.uri)}")
+                raise
 
     def begin(self, schema: pa.Schema) -> Writer[list[WrittenFile]]:
-        """Chooses the schema of the table, and whether the tasks' files are added directly or copied."""
+        """Chooses the schema of the files, and whether they are temporary."""
+        self._given = schemas.in_common_types(schema)
+        wanted = self._wanted(self._first, self._given)
+        if self._can_add(self._first, wanted):
+            self._writer = FileWriter(self._folder, wanted, self._partition_by(self._first), "")
+        else:
+            self._check_writable(self._first, wanted)
+            self._writer = FileWriter(self._folder, wanted, [], _STAGED)
+        return self._writer
+
+    def _wanted(self, table: Any, given: pa.Schema) -> pa.Schema:
+        """Returns the schema in which rows are written to a version of the table."""
         import deltalake
 
-        old = pa.schema(self._table.schema().to_arrow() if self._table else [])
-        given = schemas.in_common_types(schema)
+        old = _schema_of(table)
         if self._mode == SaveMode.APPEND or not given:
             wanted = schemas.extended(old, given)
         else:  # A column without values keeps its type.
             wanted = pa.schema(old.field(f.name) if f.type == pa.null() and f.name in old.names else f for f in given)
         if not wanted:
             raise ValueError("the dataset has no rows and no columns, so it cannot create a table")
-        if self._table and self._mode == SaveMode.APPEND and wanted != old and not self._adds_columns:
+        if table and self._mode == SaveMode.APPEND and wanted != old and not self._adds_columns:
             changed = [field.name for field in wanted if field not in list(old)]
             raise ValueError(f'the table lacks columns or fields of {changed}: give schema_mode="merge" to add them')
         schemas.check_typed(wanted)
-        tables.check_columns(given.names or wanted.names, self._partition_by)
-        if len(self._partition_by) == len(wanted):
+        partition_by = self._partition_by(table)
+        tables.check_columns(given.names or wanted.names, partition_by)
+        if len(partition_by) == len(wanted):
             raise ValueError("a table needs a column by which it is not partitioned")
-        self._schema = pa.schema(deltalake.Schema.from_arrow(wanted).to_arrow())
-        self._is_direct = self._table is None or self._takes_files(self._table, old)
-        if self._is_direct:
-            return _FileWriter(self._folder, self._schema, self._partition_by, "")
+        wanted = pa.schema(deltalake.Schema.from_arrow(wanted).to_arrow())
         if self._mode == SaveMode.APPEND and given:  # deltalake computes the generated columns that the rows lack.
-            self._schema = pa.schema(f for f in self._schema if f.name in given.names or not _is_generated(f))
-        return _FileWriter(self._folder, self._schema, [], f"_staged-{uuid.uuid4()}/")
+            return pa.schema(field for field in wanted if field.name in given.names or not _is_generated(field))
+        return wanted
 
-    def _takes_files(self, table: Any, old: pa.Schema) -> bool:
-        """Reports whether it is enough to add files with the chosen schema to the log of an existing table."""
-        protocol = table.protocol()
-        features = set(protocol.writer_features or ())
-        if protocol.min_writer_version not in (1, 2, 7) or not features <= _PLAIN_FEATURES:
-            return False
-        if "delta.invariants" in table.schema().to_json():
-            return False
+    def _can_add(self, table: Any, wanted: pa.Schema) -> bool:
+        """Reports whether it is enough to add files with a schema to the log."""
+        if table is None or not _takes_files(table):
+            return table is None
         if self._mode == SaveMode.APPEND:
-            return bool(self._schema == old)
-        return "timestampNtz" in features or not any(map(_has_naive_times, self._schema.types))
+            return bool(wanted == _schema_of(table))
+        features = table.protocol().writer_features or ()
+        return "timestampNtz" in features or not any(map(_has_naive_times, wanted.types))
 
     def commit(self, written: list[list[WrittenFile]]) -> None:
         """Commits the rows as one version."""
         files = [file for each in written for file in each]
-        if self._table and self._mode == SaveMode.APPEND and not files:
-            return
-        if self._is_direct:
-            self._add(files)
-            return
+        if missing := self._folder.missing([file.path for file in files]):
+            raise deleted_file(missing[0])
+        is_copied = bool(self._writer.prefix)
         try:
-            self._copy(files)
+            for is_last in attempts():
+                table = self._folder.latest()
+                if table and self._mode == SaveMode.APPEND and not files:
+                    return
+                self._check_concurrent_changes(table)
+                fits = self._fits(table, files)
+                if self._attempt(table, files, fits, is_last):
+                    is_copied = not fits
+                    return
         finally:
-            for file in files:
+            for file in files if is_copied else ():
                 with contextlib.suppress(OSError):
                     self._folder.delete(file.path)
 
-    def _retries(self) -> Any:
+    def _check_concurrent_changes(self, table: Any) -> None:
+        if table is None and self._first is not None:
+            raise self._conflict("was deleted during the write")
+        if table is None or self._mode == SaveMode.APPEND:
+            return
+        if self._first is None:
+            raise self._conflict("was created during the write")
+        if not delta_versions.is_unchanged(self._folder, DeltaState.of(self._first), DeltaState.of(table)):
+            raise self._conflict("has changed during the write")
+
+    def _schema_for(self, table: Any, files: Sequence[WrittenFile]) -> pa.Schema:
+        """Returns the schema in which the rows would be written if the write began with this version."""
+        if self._mode == SaveMode.OVERWRITE or table is None:
+            return self._writer.schema
+        # The files also have the columns that only the table had, and it may have lost those.
+        used = set(self._given.names).union(*(file.filled for file in files))
+        return self._wanted(table, schemas.in_common_types(pa.schema(f for f in self._writer.schema if f.name in used)))
+
+    def _fits(self, table: Any, files: Sequence[WrittenFile]) -> bool:
+        """Reports whether the files can be added as they are."""
+        wanted, stored = self._schema_for(table, files), list(self._writer.schema)
+        return (
+            not self._writer.prefix
+            and self._writer.partition_by == self._partition_by(table)
+            and self._can_add(table, wanted)
+            and all(field in list(wanted) for field in stored)
+            and all(field.nullable or field in stored for field in wanted)
+        )
+
+    def _attempt(self, table: Any, files: Sequence[WrittenFile], fits: bool, is_last: bool) -> bool:
+        """Tries to commit after a version, and returns False if another commit has come first."""
+        from deltalake.exceptions import CommitFailedError, DeltaError
+
+        before = table.version() if table else -1
+        try:
+            if fits:
+                self._add(table, files)
+            else:
+                self._copy(table, files)
+        except DeltaError as error:
+            if (latest := self._folder.latest()) is None or latest.version() <= before:
+                raise
+            if any(commit.get(_WRITE_ID) == self._id for commit in latest.history(latest.version() - before)):
+                return True
+            # Some conflicts have no class of their own. Nor has a broken constraint, which would fail again and again.
+            self._unclear_errors += not isinstance(error, CommitFailedError)
+            if is_last or self._unclear_errors > 1:
+                raise
+            return False
+        return True
+
+    def _properties(self, table: Any) -> Any:
         """Returns the commit's properties.
 
-        An overwrite is not retried, as it would keep rows that others have added.
+        deltalake may retry only an append to an existing table. It would not notice all conflicts of other commits.
         """
         from deltalake import CommitProperties
 
-        return CommitProperties(max_commit_retries=0) if self._mode == SaveMode.OVERWRITE else None
+        retries = None if table and self._mode == SaveMode.APPEND else 0
+        return CommitProperties(custom_metadata={_WRITE_ID: self._id}, max_commit_retries=retries)
 
-    def _add(self, files: Sequence[WrittenFile]) -> None:
+    def _add(self, table: Any, files: Sequence[WrittenFile]) -> None:
         import deltalake
         from deltalake.transaction import AddAction, create_table_with_add_actions
 
         now = time.time_ns() // 1_000_000
         actions = [AddAction(file.path, file.size, file.partition, now, True, file.statistics) for file in files]
-        if self._table:
-            schema = self._table.schema() if self._mode == SaveMode.APPEND else self._schema
-            self._table.create_write_transaction(
-                actions, self._mode.value, schema, self._partition_by, commit_properties=self._retries()
+        partition_by = list(self._writer.partition_by)
+        if table:
+            schema = table.schema() if self._mode == SaveMode.APPEND else self._writer.schema
+            table.create_write_transaction(
+                actions, self._mode.value, schema, partition_by, commit_properties=self._properties(table)
             )
         else:
             create_table_with_add_actions(
                 self._folder.uri,
-                deltalake.Schema.from_arrow(self._schema),
+                deltalake.Schema.from_arrow(self._writer.schema),
                 actions,
-                partition_by=self._partition_by,
+                partition_by=partition_by,
                 storage_options=self._folder.storage_options,
+                commit_properties=self._properties(table),
                 **self._labels,
             )
 
-    def _copy(self, files: Sequence[WrittenFile]) -> None:
-        import pyarrow.parquet as pq
-        from deltalake import write_deltalake
+    def _copy(self, table: Any, files: Sequence[WrittenFile]) -> None:
+        schema = self._schema_for(table, files)
+        texts = [name for name in self._partition_by(table) if name in schema.names]
+        texts = [name for name in texts if pa.types.is_string(schema.field(name).type)]
+        errors: list[ValueError] = []
 
         def batches() -> Iterator[pa.RecordBatch]:
-            for file in files:
-                with self._folder.open(file.path) as stream:
-                    for batch in pq.ParquetFile(stream, pre_buffer=False).iter_batches(use_threads=False):
-                        yield batch.cast(self._schema)
+            try:
+                for block in (block for file in files for block in file.blocks(self._folder)):
+                    block = schemas.fitted(block.select([n for n in block.column_names if n in schema.names]), schema)
+                    for name in texts:  # deltalake would turn an empty text into null.
+                        partition_value(name, pc.min(block[name]).as_py())
+                    yield from block.to_batches()
+            except ValueError as error:  # deltalake would keep only the text of the exception.
+                errors.append(error)
+                raise
 
-        rows = pa.RecordBatchReader.from_batches(self._schema, batches())
-        if self._mode == SaveMode.OVERWRITE:
-            write_deltalake(
-                self._table, rows, mode="overwrite", schema_mode="overwrite", commit_properties=self._retries()
-            )
-        else:
-            old = list(pa.schema(self._table.schema().to_arrow()))
-            grows = any(field not in old for field in self._schema)
-            write_deltalake(self._table, rows, mode="append", schema_mode="merge" if grows else None)
+        try:
+            self._write_with_deltalake(table, pa.RecordBatchReader.from_batches(schema, batches()))
+        except Exception:
+            if errors:
+                raise errors[0] from None
+            raise
+
+    def _write_with_deltalake(self, table: Any, rows: pa.RecordBatchReader) -> None:
+        from deltalake import write_deltalake
+
+        old = list(_schema_of(table))
+        merges = "merge" if any(field not in old for field in rows.schema) else None
+        options: dict[str, Any] = {
+            "mode": self._mode.value,
+            "schema_mode": "overwrite" if self._mode == SaveMode.OVERWRITE else merges,
+        }
+        write_deltalake(table, rows, commit_properties=self._properties(table), **options)
+
+
+def _schema_of(table: Any) -> pa.Schema:
+    return pa.schema(table.schema().to_arrow() if table else [])
+
+
+def _takes_files(table: Any) -> bool:
+    """Reports whether a table has no rule that a writer must apply to the rows."""
+    protocol = table.protocol()
+    return (
+        protocol.min_writer_version in (1, 2, 7)
+        and set(protocol.writer_features or ()) <= _PLAIN_FEATURES
+        and "delta.invariants" not in table.schema().to_json()
+    )
 
 
 def _is_generated(field: pa.Field) -> bool:
@@ -188,91 +313,3 @@ def _has_naive_times(kind: pa.DataType) -> bool:
     if pa.types.is_timestamp(kind):
         return kind.tz is None
     return any(_has_naive_times(kind.field(at).type) for at in range(kind.num_fields))
-
-
-@dataclass(frozen=True, slots=True)
-class _FileWriter:
-    """Writes the Parquet files of a task. Their paths begin with ``prefix``."""
-
-    folder: DeltaFolder
-    schema: pa.Schema
-    partition_by: Sequence[str]
-    prefix: str
-
-    def __call__(self, blocks: Iterable[Block], context: TaskContext) -> list[WrittenFile]:
-        written: list[WrittenFile] = []
-        for block in tables.by_bytes((tables.detached(schemas.fitted(b, self.schema)) for b in blocks), _FILE_BYTES):
-            for rows in Groups(block, self.partition_by).each(block) if self.partition_by else [block]:
-                # A reader sorts the files of one commit by these numbers.
-                written.append(
-                    self._write(rows, f"part-{context.task_idx:06}-{len(written):06}-{uuid.uuid4()}.parquet")
-                )
-        return written
-
-    def _write(self, rows: Block, name: str) -> WrittenFile:
-        import pyarrow.parquet as pq
-
-        partition = {column: _partition_value(column, rows[column][0].as_py()) for column in self.partition_by}
-        folders = "".join(
-            f"{quote(column, safe='')}={NULL_FOLDER if value is None else quote(value, safe='')}/"
-            for column, value in partition.items()
-        )
-        path = f"{self.prefix}{folders}{name}"
-        rows = rows.drop_columns(list(partition))
-        with self.folder.create(path) as stream:
-            pq.write_table(rows, stream)
-            size = stream.tell()
-        return WrittenFile(path, size, partition, _statistics(rows))
-
-
-def _partition_value(column: str, value: object) -> str | None:
-    """Returns a partition value in the form that the log stores."""
-    if value == "" or isinstance(value, bytes | float | list | dict):
-        raise ValueError(
-            f"column {column!r} has the value {value!r}, but a partition needs an integer, a decimal, a boolean, "
-            "a date, a time, a text that is not empty, or null"
-        )
-    if isinstance(value, datetime.datetime):
-        return value.replace(tzinfo=None).isoformat(" ", "microseconds")
-    if isinstance(value, bool):
-        return str(value).lower()
-    return None if value is None else format(value, "f" if hasattr(value, "as_tuple") else "")
-
-
-def _statistics(rows: Block) -> str:
-    """Returns the statistics by which readers skip a file."""
-    nulls, lowest, highest = {}, {}, {}
-    for name in rows.column_names[:_COLUMNS_WITH_STATISTICS]:
-        if not pa.types.is_nested(rows[name].type):
-            nulls[name] = rows[name].null_count
-            if bounds := _bounds(rows[name]):
-                lowest[name], highest[name] = bounds
-    return json.dumps({"numRecords": len(rows), "minValues": lowest, "maxValues": highest, "nullCount": nulls})
-
-
-def _bounds(values: Column) -> Sequence[object]:
-    """Returns the lowest and the highest value in their JSON form, or nothing if readers could not rely on them."""
-    kind = values.type
-    if values.null_count == len(values):
-        return ()
-    if pa.types.is_timestamp(kind) or pa.types.is_date(kind):
-        return _time_bounds(values)
-    is_float = pa.types.is_floating(kind)
-    if not (is_float or pa.types.is_integer(kind) or pa.types.is_string(kind)):
-        return ()
-    bounds = list(pc.min_max(values).as_py().values())
-    if is_float and (pc.any(pc.is_nan(values)).as_py() or not all(map(math.isfinite, bounds))):
-        return ()
-    return () if any(isinstance(each, str) and len(each) > _TEXT_BOUND_MAX for each in bounds) else bounds
-
-
-def _time_bounds(values: Column) -> Sequence[str]:
-    try:
-        low, high = pc.min_max(values).as_py().values()
-        if pa.types.is_date(values.type):
-            return low.isoformat(), high.isoformat()
-        high += datetime.timedelta(microseconds=999)  # The log has milliseconds.
-    except (OverflowError, ValueError):
-        return ()
-    zone = "Z" if values.type.tz else ""
-    return [each.replace(tzinfo=None).isoformat("T", "milliseconds") + zone for each in (low, high)]

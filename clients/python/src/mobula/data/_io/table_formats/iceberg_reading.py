@@ -8,22 +8,13 @@ from functools import partial
 from typing import Any
 
 from mobula.data._blocks.tables import Block
-from mobula.data._engine.conditions import AllOf, Comparison, Condition
+from mobula.data._engine.conditions import Comparison
+from mobula.data._io.table_formats.iceberg_filters import RowFilter, planned_files, to_predicate
 from mobula.data._io.table_formats.iceberg_nulls import keep_null_collections
+from mobula.data._io.table_formats.iceberg_schemas import arrow_schema, is_stable
+from mobula.data._io.table_formats.iceberg_versions import read_of
 from mobula.data._io.table_formats.source import Piece, TableSource, known_rows
-from mobula.data._lazy import pa
-
-_PREDICATES = {
-    "==": "EqualTo",
-    "!=": "NotEqualTo",
-    "<": "LessThan",
-    "<=": "LessThanOrEqual",
-    ">": "GreaterThan",
-    ">=": "GreaterThanOrEqual",
-    "in": "In",
-    "is_null": "IsNull",
-    "is_not_null": "NotNull",
-}
+from mobula.data._lazy import np, pa
 
 
 def load_table(identifier: str, catalog_options: Mapping[str, Any] | None) -> Any:
@@ -34,71 +25,46 @@ def load_table(identifier: str, catalog_options: Mapping[str, Any] | None) -> An
     return load_catalog(options.pop("name", "default"), **options).load_table(identifier)
 
 
-def arrow_schema(schema: Any) -> pa.Schema:
-    """Converts a PyIceberg schema to an Arrow schema."""
-    from pyiceberg.io.pyarrow import schema_to_pyarrow
-
-    return schema_to_pyarrow(schema, include_field_ids=False)
-
-
-def to_predicate(condition: Condition | None) -> Any:
-    """Returns a condition of portable comparisons as an expression of PyIceberg."""
-    from pyiceberg import expressions
-
-    if condition is None:
-        return expressions.AlwaysTrue()
-    if not isinstance(condition, Comparison):
-        combine = expressions.And if isinstance(condition, AllOf) else expressions.Or
-        return combine(*map(to_predicate, condition.conditions))
-    values = [] if condition.value is None else [condition.value]
-    return getattr(expressions, _PREDICATES[condition.operator])(condition.column, *values)
-
-
-def planned_files(scan: Any, condition: Condition | None) -> list[Any]:
-    """Returns the tasks of a scan for the files that may have a row that meets a condition."""
-    try:
-        return list(scan.filter(to_predicate(condition)).plan_files())
-    except TypeError:  # PyIceberg fails when it compares a constant with the null value of a partition that it keeps.
-        return list(scan.plan_files())
-
-
-def is_stable(metadata: Any, schema: Any, name: str) -> bool:
-    """Reports whether a column of a schema is the table's current column of that name, and has never had another type.
-
-    PyIceberg looks up the names of a filter in the current schema, and rounds constants to the type in each file.
-    """
-    field = schema.find_field(name)
-    return any(each.name == name and each.field_id == field.field_id for each in metadata.schema().fields) and all(
-        each.field_type == field.field_type
-        for earlier in metadata.schemas
-        for each in earlier.fields
-        if each.field_id == field.field_id
-    )
-
-
 @dataclass(frozen=True, slots=True)
 class FileReader:
-    """Reads data files without their deleted rows. The fields are the arguments of PyIceberg's ArrowScan."""
+    """Reads data files without their deleted rows. ``limit`` counts the rows that meet ``row_filter``."""
 
     metadata: Any
     io: Any
     projection: Any
-    row_filter: Any
-    case_sensitive: bool = True
+    row_filter: RowFilter | None = None
     limit: int | None = None
 
     def __call__(self, tasks: Sequence[Any]) -> Iterator[Block]:
-        from pyiceberg.io.pyarrow import ArrowScan
-
-        keep_null_collections()
         left = self.limit
         for task in tasks:  # One file is scanned at a time, because ArrowScan would read all files into memory at once.
             if left == 0:
                 return
-            scan = ArrowScan(self.metadata, self.io, self.projection, self.row_filter, self.case_sensitive, left)
-            for batch in scan.to_record_batches([task]):
-                left = None if left is None else left - len(batch)
-                yield pa.Table.from_batches([batch])
+            for block in self._matching(task, left):
+                block = block if left is None else block.slice(0, min(left, len(block)))
+                left = None if left is None else left - len(block)
+                yield block
+
+    def _matching(self, task: Any, limit: int | None) -> Iterator[Block]:
+        if self.row_filter is None:
+            yield from self._scan(task, self.projection, limit)
+            return
+        masks = list(map(self.row_filter.matches, self._scan(task, self.row_filter.projection, None)))
+        if not any(mask.any() for mask in masks):
+            return
+        is_kept = np.concatenate(masks)
+        for block in self._scan(task, self.projection, None):
+            yield block.filter(is_kept[: len(block)])
+            is_kept = is_kept[len(block) :]
+
+    def _scan(self, task: Any, projection: Any, limit: int | None) -> Iterator[Block]:
+        from pyiceberg.expressions import AlwaysTrue
+        from pyiceberg.io.pyarrow import ArrowScan
+
+        keep_null_collections()
+        scan = ArrowScan(self.metadata, self.io, projection, AlwaysTrue(), limit=limit)
+        for batch in scan.to_record_batches([task]):
+            yield pa.Table.from_batches([batch])
 
 
 def without_history(metadata: Any) -> Any:
@@ -114,7 +80,9 @@ class IcebergSource(TableSource):
     def __init__(self, scan: Any) -> None:
         self._scan = scan
         self._projection = scan.projection()
-        self._tasks: dict[Condition | None, list[Any]] = {}
+        self._row_filter = RowFilter.of(scan)
+        self._tasks: dict[str, list[Any]] = {}
+        self.reads = [read_of(scan)]
         schema = arrow_schema(self._projection)
         is_ordered = set(scan.selected_fields) == set(schema.names)
         super().__init__(schema, list(dict.fromkeys(scan.selected_fields)) if is_ordered else None)
@@ -125,26 +93,28 @@ class IcebergSource(TableSource):
 
     def _planned(self) -> list[Any]:
         """Returns the files that may have wanted rows. All copies of the source share the cached results."""
-        if self._condition not in self._tasks:
-            self._tasks[self._condition] = planned_files(self._scan, self._condition)
-        return self._tasks[self._condition]
+        # Conditions may be equal and still differ: Python ignores the fold of a time in the hour that is repeated.
+        key = repr(self._condition)
+        if key not in self._tasks:
+            predicate = to_predicate(self._condition)
+            if self._row_filter is not None:
+                predicate &= self._row_filter.skipping
+            self._tasks[key] = planned_files(self._scan, predicate)
+        return self._tasks[key]
 
     def _pieces(self) -> list[Piece]:
-        from pyiceberg.expressions import AlwaysTrue
         from pyiceberg.schema import Schema
 
-        scan = self._scan.filter(to_predicate(self._condition))
+        scan = self._scan
         projection = Schema(*(field for field in self._projection.fields if field.name in self._schema.names))
-        metadata = without_history(scan.table_metadata)
-        read = FileReader(metadata, scan.io, projection, scan.row_filter, scan.case_sensitive, scan.limit)
+        read = FileReader(without_history(scan.table_metadata), scan.io, projection, self._row_filter, scan.limit)
         tasks = self._planned()
         if scan.limit is not None:
             return [Piece(partial(read, tasks), None, sum(task.file.file_size_in_bytes for task in tasks))]
-        has_all_rows = scan.row_filter == AlwaysTrue()
         return [
             Piece(
                 partial(read, [task]),
-                task.file.record_count if has_all_rows and not task.delete_files else None,
+                task.file.record_count if self._row_filter is None and not task.delete_files else None,
                 task.file.file_size_in_bytes,
             )
             for task in tasks

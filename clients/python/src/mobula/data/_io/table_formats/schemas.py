@@ -129,6 +129,8 @@ def _fitted(values: Column, field: pa.Field) -> Column:
         values = _plain(values)
         if not _converts(values.type, field.type):
             raise ValueError(f"{problem}: cast it. {_ADVICE}")
+        if pa.types.is_integer(values.type) and pa.types.is_decimal(field.type):
+            values = values.cast(pa.decimal128(20))  # For integers, Arrow checks the type instead of the values.
         return values.cast(field.type)
     except pa.ArrowException as error:
         raise ValueError(f"{problem}: {error}. {_ADVICE}") from None

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any, Generic, Protocol, TypeAlias, TypeVar
 
+from mobula.data._blocks import columns, tables
 from mobula.data._blocks.tables import Block
-from mobula.data._engine.parts import Part, common_schema
+from mobula.data._engine.parts import Part, Work, common_schema
 from mobula.data._engine.plan import Node
 from mobula.data._engine.run import Run
 from mobula.data._engine.task import TaskContext
@@ -21,6 +23,23 @@ _SAMPLED_BLOCKS = 4
 
 Writer: TypeAlias = Callable[[Iterable[Block], TaskContext], T]
 """Stores blocks in files whose names no other call uses, and describes those files."""
+
+Runner: TypeAlias = Callable[[list[Work]], Block]
+"""Runs work in tasks, and returns all its rows."""
+
+
+def results_of(run: Runner, calls: Sequence[Callable[[], T]]) -> list[T]:
+    """Returns the results of functions that tasks call during a commit."""
+    if not calls:
+        return []
+    results = run([Work(partial(_as_row, call)) for call in calls])
+    if len(results) < len(calls):  # Results are missing if the program allows the run to leave out failed tasks.
+        raise RuntimeError("the write has changed nothing, because it could not rewrite all files of the table")
+    return [each for (each,) in columns.to_list(results["result"])]
+
+
+def _as_row(call: Callable[[], object]) -> Iterator[Block]:
+    yield tables.table({"result": columns.pickled([(call(),)])})
 
 
 class Transaction(Protocol[T]):

@@ -9,7 +9,7 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-COMMIT_ATTEMPTS = 20
+COMMIT_ATTEMPTS = 20  # limits.md: dataCommitAttempts
 _PAUSE_MIN_S = 0.02
 _PAUSE_MAX_S = 2.0
 
