@@ -8,7 +8,7 @@ import os
 import socket
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from mobula._library_api.ray_options import ray_keywords
 from mobula._library_api.torch_store import listening_on
@@ -94,7 +94,21 @@ def _connect(config: TorchConfig, port: int, descriptor: int) -> None:
     listening = listening_on(descriptor) if rank == 0 else {}
     store = distributed.TCPStore(os.environ["MASTER_ADDR"], port, size, rank == 0, timeout, **listening)
     backend = config.backend or ("nccl" if device.type == "cuda" else "gloo")
-    distributed.init_process_group(backend, store=store, rank=rank, world_size=size, timeout=timeout)
+    binding = _binding(backend, device)
+    distributed.init_process_group(backend, store=store, rank=rank, world_size=size, timeout=timeout, **binding)
+
+
+def _binding(backend: str, device: torch.device) -> dict[str, Any]:
+    """Returns the argument that binds NCCL's group to a rank's device, if torch would choose another device.
+
+    From version 2.15 on, torch chooses by LOCAL_RANK. An explicit device also makes NCCL connect at once, and changes
+    how it creates subgroups, so it is not passed where torch's own choice is right.
+    """
+    import torch
+
+    if "nccl" not in backend or device.type != "cuda" or torch.__version__ < "2.15.0a0":
+        return {}
+    return {} if device.index == int(os.environ["LOCAL_RANK"]) % torch.cuda.device_count() else {"device_id": device}
 
 
 def _disconnect() -> None:
