@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import ray
@@ -287,3 +289,14 @@ def test_a_constructor_that_is_async_and_fails(outcome, words):
     exec(f"class Actor:\n  async def __init__(self): {outcome}\n  async def get(self): return 1", made)
     with pytest.raises(ray.exceptions.ActorDiedError, match=words):
         ray.get(ray.remote(num_cpus=0)(made["Actor"]).remote().get.remote(), timeout=60)
+
+
+def test_futures_can_be_made_before_their_loop_runs():
+    def run():
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            asyncio.set_event_loop(loop)
+            futures = [sleep.remote(0, n).as_future() for n in range(3)]
+            return loop.run_until_complete(asyncio.gather(*futures))
+
+    with ThreadPoolExecutor(1) as thread:  # The loop stays set for its thread.
+        assert thread.submit(run).result() == [0, 1, 2]

@@ -410,3 +410,16 @@ def test_own_exceptions_with_own_pickling():
         call(fail)
     assert info.value.code == 7
     assert type(info.value.cause).__name__ == "OwnError"
+
+
+def test_the_type_of_an_actor_class_is_named_after_the_class():
+    @ray.remote
+    class Sorter:
+        pass
+
+    @ray.remote(num_cpus=0)
+    def name_of(classes):
+        return type(classes[0]).__name__
+
+    assert isinstance(Sorter, ray.actor.ActorClass)
+    assert type(Sorter).__name__ == ray.get(name_of.remote([Sorter])) == "ActorClass(Sorter)"

@@ -407,3 +407,17 @@ def test_joblib():
     register_ray()
     with joblib.parallel_backend("ray", n_jobs=2):
         assert joblib.Parallel()(joblib.delayed(square)(i) for i in range(5)) == [0, 1, 4, 9, 16]
+
+
+def test_the_fields_of_an_actor_pool_list_its_actors():
+    @ray.remote(num_cpus=0)
+    class Mill:
+        def grind(self, n):
+            return 2 * n
+
+    mills = [Mill.remote(), Mill.remote()]
+    pool = ActorPool(mills)
+    pool.submit(lambda mill, n: mill.grind.remote(n), 4)
+    assert [*pool._idle_actors, *(mill for _, mill in pool._future_to_actor.values())] == mills
+    assert not pool._pending_submits
+    assert pool.get_next() == 8

@@ -65,6 +65,8 @@ class ActorClass(Generic[T]):
         self._set(cls, dict(options))
 
     def _set(self, cls: type[T], options: dict[str, Any]) -> None:
+        if type(self) is ActorClass:
+            self.__class__ = _named_type(cls.__name__)
         self._class = cls
         self._default_options = options
         self._class_name = full_name(cls)
@@ -270,7 +272,7 @@ class ActorClass(Generic[T]):
         if "_constructor" not in self.__dict__:  # another thread may be setting the attributes
             self._set(self._class, self._default_options)
         self._describe()
-        other: ActorClass[T] = ActorClass.__new__(ActorClass)
+        other: ActorClass[T] = ActorClass.__new__(_named_type(self._class.__name__))
         other.__dict__.update(self.__dict__)
         other._default_options, other._template = merged, None
         return other
@@ -288,6 +290,7 @@ class ActorClass(Generic[T]):
     def __setstate__(self, state: tuple[type[T], dict[str, Any]]) -> None:
         # the rest is set on first use, because the class may be incomplete now
         self._class, self._default_options = state
+        self.__class__ = _named_type(self._class.__name__)
 
     def __repr__(self) -> str:
         return f"ActorClass({self._class.__name__})"
@@ -392,6 +395,12 @@ def _await_name(
             return handle  # the actor has already died or could not be created; its first call gives the reason
         time.sleep(pause)
         pause = min(pause * 2, 0.05)
+
+
+@functools.lru_cache(maxsize=1024)
+def _named_type(name: str) -> type[ActorClass[Any]]:
+    """Returns the type of a decorated class. As in Ray, its name has that of the class, which programs read there."""
+    return type(f"ActorClass({name})", (ActorClass,), {"__module__": ActorClass.__module__})
 
 
 def _blank_class() -> ActorClass[Any]:

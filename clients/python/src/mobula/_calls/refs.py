@@ -137,10 +137,13 @@ class ObjectRef(Ref, Generic[T_co]):
         return self.as_future().__await__()
 
     def as_future(self, _internal: bool = True) -> asyncio.Future[T_co]:
-        """Returns an asyncio future on the running loop, which completes when the value arrives."""
+        """Returns an asyncio future, which completes when the value arrives.
+
+        It belongs to the running loop, or else to the loop that is set for this thread.
+        """
         import asyncio
 
-        loop = asyncio.get_running_loop()
+        loop = asyncio.get_event_loop()
         future: asyncio.Future[T_co] = loop.create_future()
         arrivals = _arrivals(loop)
         self._session.on_ready(self._id, lambda *_: arrivals.arrived(self, future))

@@ -88,6 +88,7 @@ class DeploymentResponse(_Response):
     Await it, wait for it with `result`, or pass it to another call, which then gets its value.
     """
 
+    @ray_keywords(hints="_skip_asyncio_check")  # Mobula makes no such check.
     def result(self, *, timeout_s: float | None = None) -> Any:
         """Waits for the result and returns it, or raises the method's exception.
 

@@ -52,13 +52,14 @@ class ActorPool:
 
     def __init__(self, actors: Iterable[Any]) -> None:
         """Creates a pool. The actors should get work only from this pool."""
-        self._idle = list(actors)  # The most recently used actor is next, because its caches are warm.
+        # The fields have Ray's names, because programs read them to list a pool's actors.
+        self._idle_actors = list(actors)  # The most recently used actor is next, because its caches are warm.
         self._dead: Any = None  # The last actor stays after its death, so that the remaining calls fail with its error.
-        self._actor_of: dict[Any, tuple[int, Any]] = {}  # the index and the actor of each running call, by its ref
-        self._ref_of: dict[int, Any] = {}  # the ref of each unread result, by the index of its call
-        self._next_submit = 0
-        self._next_return = 0
-        self._waiting: deque[tuple[Callable[[Any, Any], Any], Any]] = deque()
+        self._future_to_actor: dict[Any, tuple[int, Any]] = {}  # the index and the actor of each running call
+        self._index_to_future: dict[int, Any] = {}  # the ref of each unread result, by the index of its call
+        self._next_task_index = 0
+        self._next_return_index = 0
+        self._pending_submits: deque[tuple[Callable[[Any, Any], Any], Any]] = deque()
 
     def map(self, fn: Callable[[Any, V], Any], values: Iterable[V]) -> Iterator[Any]:
         """Submits ``fn(actor, value)`` for all values, and yields the results in the same order.
@@ -101,23 +102,23 @@ class ActorPool:
             fn: a function that takes an actor and a value, makes one remote call, and returns its ref.
             value: the input of the call.
         """
-        if not self._idle:
-            self._waiting.append((fn, value))
+        if not self._idle_actors:
+            self._pending_submits.append((fn, value))
             return
-        actor = self._idle.pop()
+        actor = self._idle_actors.pop()
         try:
             ref = fn(actor, value)
         except BaseException:
-            self._idle.append(actor)
+            self._idle_actors.append(actor)
             raise
         key = tuple(ref) if isinstance(ref, list) else ref
-        self._actor_of[key] = (self._next_submit, actor)
-        self._ref_of[self._next_submit] = ref
-        self._next_submit += 1
+        self._future_to_actor[key] = (self._next_task_index, actor)
+        self._index_to_future[self._next_task_index] = ref
+        self._next_task_index += 1
 
     def has_next(self) -> bool:
         """Reports whether any submitted call has a result that was not yet returned."""
-        return bool(self._actor_of)
+        return bool(self._future_to_actor)
 
     def get_next(self, timeout: float | None = None, ignore_if_timedout: bool = False) -> Any:
         """Returns the next result in the order of submission, or raises the exception of that call.
@@ -133,17 +134,17 @@ class ActorPool:
         """
         if not self.has_next():
             raise StopIteration("No more results to get")
-        if self._next_return not in self._ref_of:
+        if self._next_return_index not in self._index_to_future:
             raise ValueError("get_next cannot follow get_next_unordered while calls of the same series are pending")
-        ref = self._ref_of[self._next_return]
+        ref = self._index_to_future[self._next_return_index]
         last = ref[-1] if isinstance(ref, list) else ref  # the results of one call are ready together
         timed_out = timeout is not None and not mobula.wait([last], timeout=timeout)[0]
         if timed_out and not ignore_if_timedout:
             raise TimeoutError(f"Timed out waiting for result for {timeout} s")
         died = not timed_out and _died(last)
-        del self._ref_of[self._next_return]
-        self._next_return += 1
-        _, actor = self._actor_of.pop(tuple(ref) if isinstance(ref, list) else ref)
+        del self._index_to_future[self._next_return_index]
+        self._next_return_index += 1
+        _, actor = self._future_to_actor.pop(tuple(ref) if isinstance(ref, list) else ref)
         self._free(actor, died)
         if timed_out:
             raise TimeoutError(f"Timed out waiting for result for {timeout} s. The task {ref} has been ignored.")
@@ -157,14 +158,14 @@ class ActorPool:
         """
         if not self.has_next():
             raise StopIteration("No more results to get")
-        key_of = {key[-1] if isinstance(key, tuple) else key: key for key in self._actor_of}
+        key_of = {key[-1] if isinstance(key, tuple) else key: key for key in self._future_to_actor}
         ready, _ = mobula.wait(list(key_of), num_returns=1, timeout=timeout)
         if not ready and not ignore_if_timedout:
             raise TimeoutError(f"Timed out waiting for result for {timeout} s")
         died = bool(ready) and _died(ready[0])
-        number, actor = self._actor_of.pop(key_of[ready[0]] if ready else next(iter(self._actor_of)))
-        ref = self._ref_of.pop(number)
-        self._next_return = max(self._next_return, number + 1)
+        number, actor = self._future_to_actor.pop(key_of[ready[0]] if ready else next(iter(self._future_to_actor)))
+        ref = self._index_to_future.pop(number)
+        self._next_return_index = max(self._next_return_index, number + 1)
         self._free(actor, died)
         if not ready:
             raise TimeoutError(f"Timed out waiting for result for {timeout} s. The task {ref} has been ignored.")
@@ -172,30 +173,30 @@ class ActorPool:
 
     def has_free(self) -> bool:
         """Reports whether an actor is idle and no value is queued."""
-        return bool(self._idle) and not self._waiting
+        return bool(self._idle_actors) and not self._pending_submits
 
     def pop_idle(self) -> Any | None:
         """Removes an idle actor from the pool and returns it. Returns None if no actor is idle."""
-        return self._idle.pop() if self.has_free() else None
+        return self._idle_actors.pop() if self.has_free() else None
 
     def push(self, actor: Any) -> None:
         """Adds an actor. Raises ``ValueError`` when it is in the pool already."""
-        if actor in self._idle or any(actor is busy for _, busy in self._actor_of.values()):
+        if actor in self._idle_actors or any(actor is busy for _, busy in self._future_to_actor.values()):
             raise ValueError("Actor already belongs to current ActorPool")
         if self._dead is not None:
-            self._idle = [idle for idle in self._idle if idle is not self._dead]
+            self._idle_actors = [idle for idle in self._idle_actors if idle is not self._dead]
             self._dead = None
         self._free(actor)
 
     def _free(self, actor: Any, died: bool = False) -> None:
         """Gives the next value to an idle actor. A dead actor leaves the pool, unless it is the last actor."""
         if died:
-            if self._idle or self._actor_of:
+            if self._idle_actors or self._future_to_actor:
                 return
             self._dead = actor
-        self._idle.append(actor)
-        if self._waiting:
-            self.submit(*self._waiting.popleft())
+        self._idle_actors.append(actor)
+        if self._pending_submits:
+            self.submit(*self._pending_submits.popleft())
 
     def _drop_results(self) -> None:
         while self.has_next():

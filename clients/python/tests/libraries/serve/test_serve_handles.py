@@ -210,3 +210,8 @@ def test_a_cancelled_request_cancels_its_queued_calls(how):
     events.set.remote("open")
     slow.result()
     assert shop.remote("last").result() == ["slow", "last"]
+
+
+def test_a_result_accepts_the_keyword_that_skips_the_check_of_ray():
+    handle = serve.run(serve.deployment(lambda word: word.upper(), name="upper").bind())
+    assert handle.remote("hi").result(_skip_asyncio_check=True) == "HI"
