@@ -13,6 +13,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pytest
 
+from mobula.data._blocks import unify
 from mobula.data.expressions import col, lit
 
 DECIMALS = [
@@ -103,3 +104,4 @@ def test_a_decimal_becomes_the_nearest_float(kind):
     with decimal.localcontext(prec=5):  # The program's own precision must not matter.
         for expression in col("a").cast("double"), col("a") * 1.0:
             assert expression.evaluate(pa.table({"a": values})).to_pylist() == expected
+    assert unify.convert("a", values, pa.float64()).to_pylist() == expected

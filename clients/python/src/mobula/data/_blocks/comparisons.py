@@ -86,7 +86,7 @@ class Members:
 
     def __init__(self, values: Sequence[object]) -> None:
         # Arrow would convert numbers or times of several types to one type, which may change their values.
-        self._given: Column | Sequence[object] = values if _may_be_changed(values) else columns.inferred(values, False)
+        self._given: Column = values if _may_be_changed(values) else columns.inferred(values, False)
         self._fitted: dict[pa.DataType, Column | None] = {}
 
     def __getstate__(self) -> dict[str, object]:

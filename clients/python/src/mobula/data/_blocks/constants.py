@@ -119,7 +119,7 @@ def comparison(kernel: str, constant: object, kind: pa.DataType) -> tuple[str, p
     return "greater_equal" if is_always_true else "less", _column([grid.least], kind)[0]
 
 
-def members(constants: Iterable[object], kind: pa.DataType) -> Column | None:
+def members(constants: Iterable[Any], kind: pa.DataType) -> Column | None:
     """Returns the values of a type that equal one of some constants. Null and NaN are kept.
 
     It returns None if `comparison` does so for one of the constants.
@@ -204,7 +204,7 @@ def _neighbours(constant: object, kind: pa.DataType) -> _Neighbours | None:
     return _on_grid(number if isinstance(number, int) else Fraction(number), grid)
 
 
-def _number(constant: object) -> Any:
+def _number(constant: Any) -> Any:
     """Returns an int, a Decimal, or a float of Python or NumPy. It returns None for a constant that is no number."""
     if isinstance(constant, pa.Scalar):
         if not constant.is_valid or not is_number(constant.type):
@@ -218,7 +218,7 @@ def _number(constant: object) -> Any:
     return constant if isinstance(constant, float | Decimal | np.floating) else None
 
 
-def _nanoseconds(constant: object, kind: pa.DataType, family: _Family) -> int | None:
+def _nanoseconds(constant: Any, kind: pa.DataType, family: _Family) -> int | None:
     """Returns a temporal constant in nanoseconds, or None if it cannot be compared with a type.
 
     A date stands for its first instant in UTC.

@@ -61,6 +61,19 @@ def unscaled(values: Column) -> Array | None:
     return lowest if (words[:, 1:] == (lowest >> 63)[:, None]).all() else None
 
 
+def from_unscaled(integers: Column, kind: pa.DataType) -> Column:
+    """Returns the decimals of a type that have the digits of a column of ``int64``."""
+    make = pa.decimal256 if pa.types.is_decimal256(kind) else pa.decimal128
+    return columns.whole(integers).cast(make(_DIGITS_128, 0)).view(kind)
+
+
+def may_overflow(values: Column) -> bool:
+    """Reports whether a sum of some of a column's decimals may have more digits than Arrow's sum can hold."""
+    kind = values.type
+    room = (_DIGITS_256 if pa.types.is_decimal256(kind) else _DIGITS_128) - len(str(len(values)))
+    return bool(kind.precision > room and whole_digits(values) + kind.scale > room)
+
+
 def to_floats(values: Column) -> Column:
     """Returns the nearest float of 64 bits to each decimal of a column or a scalar.
 
@@ -121,7 +134,7 @@ def calculate(symbol: str, kernel: Callable[[Column, Column], Column], left: Col
         return calculate(symbol, kernel, pa.repeat(left, 1), right)[0]
     kind = _result_type(symbol, left.type, right.type)
     result = _by_digits(symbol, kernel, left, right, kind.scale)
-    if _whole_digits(result) > kind.precision - kind.scale:
+    if whole_digits(result) > kind.precision - kind.scale:
         raise _overflow(kind)
     return result.cast(kind)
 
@@ -153,7 +166,7 @@ def _result_type(symbol: str, left: pa.DataType, right: pa.DataType) -> pa.DataT
     return pa.decimal128(_DIGITS_128, scale)
 
 
-def _whole_digits(values: Column) -> int:
+def whole_digits(values: Column) -> int:
     """Returns the greatest number of digits that a value has before its point."""
     ends = [values.as_py()] if isinstance(values, pa.Scalar) else pc.min_max(values).as_py().values()
     return max((max(0, decimal.Decimal(end).adjusted() + 1) for end in ends if end), default=0)
@@ -166,7 +179,7 @@ def _by_digits(
     scales = [_scale(left.type), _scale(right.type)]
     # Arrow's quotient has too few digits to be rounded down if the divisor has the greater scale.
     scales = scales if symbol == "*" else [max(scales)] * 2
-    digits = [max(1, _whole_digits(each) + own) for each, own in zip((left, right), scales, strict=True)]
+    digits = [max(1, whole_digits(each) + own) for each, own in zip((left, right), scales, strict=True)]
     is_rounded = symbol == "*" and sum(scales) > scale
     for make, most in (pa.decimal128, _DIGITS_128), (pa.decimal256, _DIGITS_256):
         if max(digits) <= most and _has_room(kernel, *(kinds := list(map(make, digits, scales)))):

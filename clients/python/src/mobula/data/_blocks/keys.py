@@ -45,7 +45,7 @@ class Order:
         return values if self.by_value else categories.sort_key(name, values)
 
     def _key(self, name: str, values: Column) -> Column:
-        if _is_composite(values.type):
+        if is_composite(values.type):
             raise ValueError(f"column {name!r} cannot be a key: values of type {values.type} have no order")
         return values
 
@@ -152,7 +152,8 @@ def dense_range(keys: Block) -> range | None:
     return range(least, most + 1) if most - least < _SLOTS_PER_ROW_MAX * len(keys) else None
 
 
-def _is_composite(kind: pa.DataType) -> bool:
+def is_composite(kind: pa.DataType) -> bool:
+    """Reports whether a type has lists, structs, tensors or objects, which Arrow cannot sort."""
     return bool(columns.special(kind) or pa.types.is_nested(kind))
 
 
@@ -166,7 +167,7 @@ def _plain(values: Column) -> Column:
 
 def _comparable(values: Column) -> Column:
     """Returns a column of plain values that are equal where the given ones are."""
-    if not _is_composite(values.type):
+    if not is_composite(values.type):
         return values
     if columns.special(values.type) == columns.OBJECT:
         return columns.whole(values).storage
@@ -195,6 +196,21 @@ def distinct(values: Column) -> Column:
     """Returns the first of each set of equal values."""
     ids, count = _numbered(_comparable(_plain(values)))
     return columns.take(values, _firsts(ids, count)) if len(values) else values
+
+
+def equality_codes(values: Column) -> Column:
+    """Returns a column that `SortedKeys` sorts fast, and that is equal where the given column is."""
+    values = _comparable(_plain(values))
+    if sorting.is_number(values.type):
+        return values
+    if pa.types.is_decimal(values.type) and not values.null_count and (units := decimals.unscaled(values)) is not None:
+        return columns.to_arrow(units)
+    return columns.to_arrow(_numbered(values)[0])
+
+
+def order_codes(values: Column) -> Column:
+    """Returns a column that `SortedKeys` takes, and that has the order of a column that is not composite."""
+    return _plain(values)
 
 
 def _firsts(ids: Array, count: int) -> Array:

@@ -97,10 +97,11 @@ def has_direct_codes(keys: Block) -> bool:
 
     Other columns are encoded by their ranks, for which Arrow must sort them.
     """
-    return all(_is_number(values.type) or _is_encoded_text(values) for values in keys.columns)
+    return all(is_number(values.type) or _is_encoded_text(values) for values in keys.columns)
 
 
-def _is_number(kind: pa.DataType) -> bool:
+def is_number(kind: pa.DataType) -> bool:
+    """Reports whether Arrow stores the values of a type as integers, floats or bits."""
     is_time = pa.types.is_temporal(kind) and not pa.types.is_interval(kind)
     return bool(is_time or pa.types.is_integer(kind) or pa.types.is_floating(kind) or pa.types.is_boolean(kind))
 
@@ -176,7 +177,7 @@ def _integers(values: Column) -> list[Array]:
         bits = (columns.to_numpy(values) + 0.0).view(f"i{kind.byte_width}")  # the sum turns -0.0 into 0.0
         # negative floats descend as their bits ascend
         return [bits ^ ((bits >> (kind.bit_width - 1)) & np.iinfo(bits.dtype).max)]
-    if _is_number(kind):
+    if is_number(kind):
         return [columns.to_numpy(values if pa.types.is_integer(kind) else values.cast(f"int{max(8, kind.bit_width)}"))]
     if _is_encoded_text(values):
         return _text_integers(values)

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial, reduce
 from typing import NamedTuple
 
-from mobula.data._blocks import categories, columns, tensors
+from mobula.data._blocks import categories, columns, decimals, tensors
 from mobula.data._blocks.columns import Column
 from mobula.data._lazy import pa
 
@@ -196,7 +196,7 @@ def convert(name: str, values: Column, kind: pa.DataType) -> Column:
     if values.null_count == len(values):
         return columns.nulls(len(values), kind)
     try:
-        return values.cast(kind)
+        return (decimals.as_floats(values) if pa.types.is_floating(kind) else values).cast(kind)
     except pa.ArrowException as error:
         raise _unconvertible(name, values, kind, error) from None
 

@@ -88,7 +88,7 @@ def _states(
     def of(block: Block) -> Block:
         groups = Groups(block, keys, may_repeat=may_repeat)
         states = {
-            f"{_prefix(at)}{n}": state
+            f"{_prefix(at)}{state.type if each._keeps_types_apart() else n}": state
             for at, each in enumerate(aggregations)
             for n, state in enumerate(each.states(groups, block))
         }

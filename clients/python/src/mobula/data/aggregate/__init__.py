@@ -16,21 +16,17 @@ Examples:
     {'count_distinct(item)': 3, 'median': 1.5}
 """
 
+from mobula.data.aggregate._collecting import ApproximateQuantile, AsList, CountDistinct, Quantile, Unique
 from mobula.data.aggregate._columns import (
     AbsMax,
     Aggregation,
-    ApproximateQuantile,
-    AsList,
     Count,
-    CountDistinct,
     Max,
     Mean,
     Min,
     MissingValuePercentage,
-    Quantile,
     Std,
     Sum,
-    Unique,
     ZeroPercentage,
 )
 from mobula.data.aggregate._custom import AggregateFn, AggregateFnV2

@@ -1,18 +1,17 @@
-"""The base class of aggregations, and the built-in aggregations that Arrow computes."""
+"""The base class of aggregations, and the built-in aggregations whose state is a few numbers."""
 
 from __future__ import annotations
 
-import enum
 import re
 import reprlib
 from collections.abc import Sequence
 from typing import ClassVar
 
-from mobula._library_api.ray_options import ray_keywords, refuse_attributes, unsupported
-from mobula.data._arguments import check_count, refuse_hooks
-from mobula.data._blocks import categories, columns, lists, tables
-from mobula.data._blocks.columns import Array, Column
-from mobula.data._blocks.keys import Groups, distinct
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula.data._arguments import refuse_hooks
+from mobula.data._blocks import categories, columns, decimals, tables
+from mobula.data._blocks.columns import Column
+from mobula.data._blocks.keys import Groups
 from mobula.data._blocks.tables import Block
 from mobula.data._lazy import np, pa, pc
 
@@ -25,7 +24,11 @@ class Aggregation:
     _IGNORES_ORDER: ClassVar[bool] = False
     """The order of the rows changes at most the rounding of floats."""
     _HAS_PLAIN_STATES: ClassVar[bool] = False
-    """A state is a few values, which are computed for all groups at once."""
+    """The states are computed for all groups at once, and a block's rows with one key may form several groups."""
+
+    def _keeps_types_apart(self) -> bool:
+        """Reports whether the blocks' states may have conflicting types. `results` then gets a column for each type."""
+        return False
 
     def get_agg_name(self) -> str:
         """Returns the name without its column, such as "sum"."""
@@ -45,7 +48,7 @@ class Aggregation:
 
 
 @refuse_attributes("aggregate_block combine finalize")
-class _OnColumn(Aggregation):
+class OnColumn(Aggregation):
     """An aggregation of the column ``on``. Without ``ignore_nulls``, a null among the values makes the result null."""
 
     _LABEL: ClassVar[str]
@@ -80,7 +83,7 @@ class _OnColumn(Aggregation):
                 f"{self.name} needs numbers, but column {self._on!r} is of type {values.type} and has "
                 f"{_no_number(values)}"
             )
-        return values.cast(pa.float32()) if pa.types.is_float16(values.type) else values
+        return values.cast(pa.float32()) if pa.types.is_float16(values.type) else decimals.widened(values)
 
     def _reduce(self, groups: Groups, values: Column, function: str) -> Column:
         return groups.reduce(values, function, skip_nulls=self._ignore_nulls)
@@ -92,15 +95,16 @@ def _no_number(values: Column) -> str:
     return reprlib.repr(next((value for value in some if not re.fullmatch(r"[-+]?[0-9.]*", str(value))), some[0]))
 
 
-def _floats(values: Column) -> Column:
-    return values.cast(pa.float64(), safe=False)
+def as_doubles(values: Column) -> Column:
+    """Returns the nearest float of 64 bits to each number."""
+    return decimals.as_floats(values).cast(pa.float64(), safe=False)
 
 
 def _ratio(amounts: Column, counts: Column) -> Column:
-    return pc.divide(_floats(amounts), pc.if_else(pc.greater(counts, 0), _floats(counts), None))
+    return pc.divide(as_doubles(amounts), pc.if_else(pc.greater(counts, 0), as_doubles(counts), None))
 
 
-class Count(_OnColumn):
+class Count(OnColumn):
     """The number of rows. With ``ignore_nulls``, it counts only the rows that have a value in the column."""
 
     _LABEL = "count"
@@ -117,7 +121,7 @@ class Count(_OnColumn):
         return groups.reduce(states[0], "sum")
 
 
-class _Associative(_OnColumn):
+class _Associative(OnColumn):
     """An aggregation whose states are merged as its values are."""
 
     _FUNCTION: ClassVar[str]
@@ -155,7 +159,7 @@ class Max(_Associative):
     _LABEL = _FUNCTION = "max"
 
 
-class Sum(_OnColumn):
+class Sum(OnColumn):
     """The sum. A sum of integers is exact, and raises OverflowError if it does not fit in 64 bits."""
 
     _LABEL = "sum"
@@ -187,16 +191,20 @@ class Sum(_OnColumn):
             high = high + columns.to_numpy(groups.reduce(states[1], "sum"))
         if not high.any():
             return low
-        sums = [
-            None if part is None else part + (rest << 32)
-            for part, rest in zip(columns.to_list(low), high.tolist(), strict=True)
-        ]
-        try:
-            return pa.array(sums, low.type)
-        except OverflowError:
+        if not pa.types.is_integer(low.type):  # Other blocks have had floats or decimals.
+            high = decimals.calculate(
+                "*", pc.multiply, columns.to_arrow(high).cast(pa.decimal128(19, 0)), pa.scalar(2**32)
+            )
+            return decimals.calculate("+", pc.add, low, high)
+        is_valid = columns.to_mask(low.is_valid())
+        parts = columns.to_numpy(low.fill_null(0))
+        high = np.where(is_valid, high + (parts >> 32).astype(np.int64), 0)
+        least = -(2**31) if pa.types.is_signed_integer(low.type) else 0
+        if high.min() < least or high.max() >= least + 2**32:
             raise OverflowError(
                 f"{self.name} does not fit {low.type}: cast column {self._on!r} to float64, or to decimal128(38, 0)"
-            ) from None
+            )
+        return columns.with_nulls((high << 32).astype(parts.dtype) | (parts & (2**32 - 1)), is_valid)
 
 
 @ray_keywords(refused={"zero_factory": None})
@@ -217,14 +225,14 @@ class AbsMax(_Associative):
         ]
 
 
-class Mean(_OnColumn):
+class Mean(OnColumn):
     """The arithmetic mean."""
 
     _LABEL = "mean"
     _IGNORES_ORDER = _HAS_PLAIN_STATES = True
 
     def _terms(self, block: Block) -> Column:
-        return _floats(self._numbers(block))
+        return as_doubles(self._numbers(block))
 
     def states(self, groups: Groups, block: Block) -> list[Column]:
         terms = self._terms(block)
@@ -277,152 +285,5 @@ class Std(Mean):
         sums, counts, squares = states
         distances = pc.subtract(_ratio(sums, counts), super().results(groups, states).take(groups.ids))
         total = self._reduce(groups, pc.add(squares, pc.multiply(pc.multiply(distances, distances), counts)), "sum")
-        divisors = _floats(pc.subtract(groups.reduce(counts, "sum"), self._ddof))
+        divisors = as_doubles(pc.subtract(groups.reduce(counts, "sum"), self._ddof))
         return pc.sqrt(pc.divide(total, pc.if_else(pc.greater(divisors, 0), divisors, float("nan"))))
-
-
-class _Collecting(_OnColumn):
-    """An aggregation whose state is a list of values."""
-
-    def _kept(self, values: Column) -> Column:
-        return values.drop_null() if self._ignore_nulls else values
-
-    def _collected(self, values: Column) -> Column:
-        """Returns the state for the values of a group in one block."""
-        return self._kept(values)
-
-    def _result(self, values: Column) -> object:
-        return columns.to_list(values)
-
-    def states(self, groups: Groups, block: Block) -> list[Column]:
-        kept = [self._collected(values) for values in groups.each(columns.whole(self._values(block)))]
-        return [pa.LargeListArray.from_arrays(np.cumsum([0, *map(len, kept)]), pa.concat_arrays(kept))]
-
-    def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        return columns.to_arrow(
-            [self._result(self._kept(each.flatten())) for each in groups.each(columns.whole(states[0]))]
-        )
-
-
-class AsList(_Collecting):
-    """All values, as a list."""
-
-    _LABEL = "list"
-
-    def __init__(self, on: str, alias_name: str | None = None, ignore_nulls: bool = False) -> None:
-        super().__init__(on, ignore_nulls, alias_name)
-
-
-class Unique(_Collecting):
-    """The distinct values, as a list. With ``encode_lists``, the values of a column of lists are their elements."""
-
-    _LABEL = "unique"
-
-    class ListEncodingMode(enum.StrEnum):
-        """The values of ``encode_lists``. FLATTEN is the same as True, and HASH is refused."""
-
-        FLATTEN = "FLATTEN"
-        HASH = "HASH"
-
-    def __init__(
-        self,
-        on: str | None = None,
-        ignore_nulls: bool = False,
-        alias_name: str | None = None,
-        encode_lists: bool | ListEncodingMode | None = None,
-    ) -> None:
-        if encode_lists not in (None, False, True, self.ListEncodingMode.FLATTEN):
-            raise unsupported(f"encode_lists={encode_lists}")
-        super().__init__(on, ignore_nulls, alias_name)
-        self._encode_lists = bool(encode_lists)
-
-    def _collected(self, values: Column) -> Column:
-        return self._kept(lists.elements(values) if self._encode_lists else values)
-
-    def _kept(self, values: Column) -> Column:
-        return distinct(super()._kept(values))
-
-
-class CountDistinct(Unique):
-    """The number of distinct values."""
-
-    _LABEL = "count_distinct"
-    _IGNORES_ORDER = True
-
-    def __init__(self, on: str, ignore_nulls: bool = True, alias_name: str | None = None) -> None:
-        super().__init__(on, ignore_nulls, alias_name)
-
-    def _result(self, values: Column) -> int:
-        return len(values)
-
-
-class Quantile(_Collecting):
-    """The exact quantile ``q``, interpolated between neighbours. The values of a group must fit one worker's memory."""
-
-    _LABEL = "quantile"
-    _IGNORES_ORDER = True
-
-    def __init__(
-        self, on: str | None = None, q: float = 0.5, ignore_nulls: bool = True, alias_name: str | None = None
-    ) -> None:
-        if not 0 <= q <= 1:
-            raise ValueError(f"q must be between 0 and 1, not {q}")
-        super().__init__(on, ignore_nulls, alias_name)
-        self._q = q
-
-    def _result(self, values: Column) -> object:
-        return pc.quantile(_floats(values), self._q, skip_nulls=False)[0].as_py()
-
-
-class ApproximateQuantile(_OnColumn):
-    """For each of the ``quantiles``, the least value that has more than that fraction of the values at or below it.
-
-    Null and NaN are left out.
-
-    Each block contributes at most ``quantile_precision`` values of a group. So the rank of a result is wrong by at most
-    ``1 / quantile_precision``.
-    """
-
-    _LABEL = "approx_quantile"
-
-    def __init__(
-        self, on: str, quantiles: Sequence[float], quantile_precision: int = 800, alias_name: str | None = None
-    ) -> None:
-        if not all(0 <= q <= 1 for q in quantiles):
-            raise ValueError(f"quantiles must be between 0 and 1, not {quantiles}")
-        check_count("quantile_precision", quantile_precision, 2)
-        super().__init__(on, True, alias_name)
-        self._quantiles = list(quantiles)
-        self._precision = quantile_precision
-
-    def states(self, groups: Groups, block: Block) -> list[Column]:
-        return [
-            columns.pickled(
-                [
-                    self._sample(columns.to_numpy(each.drop_null()))
-                    for each in groups.each(_floats(self._numbers(block)))
-                ]
-            )
-        ]
-
-    def _sample(self, values: Array) -> Array:
-        """Returns two rows: values at evenly spaced ranks, and how many values each stands for."""
-        values = np.sort(values[~np.isnan(values)])
-        count = min(len(values), self._precision)
-        ranks = np.linspace(0, len(values) - 1, count).round().astype(np.int64)
-        return np.stack([values[ranks], np.full(count, len(values) / max(1, count))])
-
-    def results(self, groups: Groups, states: Sequence[Column]) -> Column:
-        return pa.array(
-            [self._chosen(*np.hstack(columns.to_list(each))) for each in groups.each(states[0])], pa.list_(pa.float64())
-        )
-
-    def _chosen(self, values: Array, weights: Array) -> Array | None:
-        if not len(values):
-            return None
-        order = np.argsort(values)
-        totals = np.cumsum(weights[order])
-        chosen: Array = values[order].take(
-            np.searchsorted(totals, np.multiply(self._quantiles, totals[-1]), side="right"), mode="clip"
-        )
-        return chosen
