@@ -258,12 +258,30 @@ def decoded(column: Column) -> Column:
     return column
 
 
-def take(column: Column, rows: Array) -> Column:
+def without_views(kind: pa.DataType) -> pa.DataType:
+    """Returns a type in which plain texts and bytes replace views, of which Arrow cannot select rows."""
+    if pa.types.is_string_view(kind) or pa.types.is_binary_view(kind):
+        return pa.large_string() if pa.types.is_string_view(kind) else pa.large_binary()
+    if not (is_list(kind) or pa.types.is_struct(kind) or pa.types.is_map(kind)):
+        return kind
+    fields = [field.with_type(without_views(field.type)) for field in map(kind.field, range(kind.num_fields))]
+    if pa.types.is_struct(kind):
+        return pa.struct(fields)
+    if pa.types.is_map(kind):
+        return pa.map_(*fields[0].type, keys_sorted=kind.keys_sorted)
+    return pa.large_list(*fields) if pa.types.is_large_list(kind) else pa.list_(*fields, getattr(kind, "list_size", -1))
+
+
+def take(column: Column, rows: Array | Column) -> Column:
     """Returns the values at some row numbers, also for the types that Arrow's own function refuses."""
     try:
-        return column.take(_flat(rows))
+        return column.take(_flat(rows) if isinstance(rows, np.ndarray) else rows)
     except pa.ArrowNotImplementedError:
-        array = whole(column)
+        if (plain := without_views(column.type)) != column.type:
+            return take(column.cast(plain), rows).cast(column.type)
+        if not isinstance(rows, np.ndarray) and rows.null_count:
+            raise
+        array, rows = whole(column), rows if isinstance(rows, np.ndarray) else to_numpy(rows)
         runs = np.split(rows, np.flatnonzero(np.diff(rows) != 1) + 1) if len(rows) else []
         return pa.concat_arrays([array.slice(run[0], len(run)) for run in runs]) if runs else array.slice(0, 0)
 

@@ -54,4 +54,4 @@ def where(condition: Expr, block: Block) -> Block:
     mask = condition.evaluate(block)
     if mask.type not in (pa.bool_(), pa.null()):
         raise TypeError(f"filter needs a condition, but {condition} is of type {mask.type}")
-    return block.filter(mask.cast(pa.bool_()))
+    return tables.where(block, mask.cast(pa.bool_()))

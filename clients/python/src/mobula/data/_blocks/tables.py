@@ -44,12 +44,20 @@ def select(block: Block, names: Sequence[str]) -> Block:
     return block.select(names)
 
 
-def take(block: Block, rows: Array) -> Block:
-    """Returns the rows with these numbers."""
+def take(block: Block, rows: Array | Column) -> Block:
+    """Returns the rows with these numbers. A null number gives a row of nulls."""
     try:
         return block.take(columns.to_arrow(rows))
     except pa.ArrowNotImplementedError:
         return pa.Table.from_arrays([columns.take(values, rows) for values in block.columns], schema=block.schema)
+
+
+def where(block: Block, condition: Any) -> Block:
+    """Returns the rows for which a column of booleans or an expression of Arrow is true."""
+    plain = pa.schema(field.with_type(columns.without_views(field.type)) for field in block.schema)
+    if plain == block.schema:
+        return block.filter(condition)
+    return block.cast(plain).filter(condition).cast(block.schema)
 
 
 def null_columns(block: Block) -> tuple[str, ...]:

@@ -300,8 +300,10 @@ class ByKey(Producer):
         return None if any(step.batch_rows for step in steps) else self.work(run)
 
     def work(self, run: Run) -> Iterator[Work]:
-        exchange = Exchange(run, self, self._deciding)
-        for name in () if self._orders[0].by_value else self._orders[0].names:
+        yield from self._partitioned(run, Exchange(run, self, self._deciding), self._orders)
+
+    def _partitioned(self, run: Run, exchange: Exchange, orders: Sequence[Order]) -> Iterator[Work]:
+        for name in () if orders[0].by_value else orders[0].names:
             if category_keys.has_ordered(exchange.sides[0], name):
                 if self._bounds is not None:
                     raise ValueError(f"column {name!r} has ordered categories, for which a sort takes no boundaries")
@@ -310,15 +312,17 @@ class ByKey(Producer):
                 )
         count = self._partitions or 2 * run.widest
         if not self._exact:
-            count = exchange.partitions(count) if self._orders[0].names else 1
-        bounds, places = self._sampled_bounds(exchange, count) if self._bounds is None else (self._bounds, None)
+            count = exchange.partitions(count) if orders[0].names else 1
+        bounds, places = self._sampled_bounds(exchange, orders, count) if self._bounds is None else (self._bounds, None)
         places = places if self._splits_keys else None
-        for sides in exchange.scatter([partial(_by_range, order, bounds, places) for order in self._orders], count):
+        for sides in exchange.scatter([partial(_by_range, order, bounds, places) for order in orders], count):
             if any(sides) or self._exact:
                 yield exchange.finish(self._combine, sides, one_block=self._exact)
 
-    def _sampled_bounds(self, exchange: Exchange, partitions: int) -> tuple[Block, Array | None]:
-        return exchange.bounds(self._orders, partitions)
+    def _sampled_bounds(
+        self, exchange: Exchange, orders: Sequence[Order], partitions: int
+    ) -> tuple[Block, Array | None]:
+        return exchange.bounds(orders, partitions)
 
 
 class Sort(ByKey):

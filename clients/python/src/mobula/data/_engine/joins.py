@@ -126,13 +126,14 @@ class Join:
             matches = Matches(own.keys(left), other.keys(right))
         if self.only_filters:
             is_left = self.how.startswith("left")
-            return (left if is_left else right).take(matches.rows(left=is_left, matched=self.how.endswith("semi")))
+            rows = matches.rows(left=is_left, matched=self.how.endswith("semi"))
+            return tables.take(left if is_left else right, rows)
         lefts, rights = matches.pairs(
             all_left=self.how in ("left_outer", "full_outer"), all_right=self.how in ("right_outer", "full_outer")
         )
         del matches  # Otherwise it would stay in memory beside the result.
-        left = left.take(lefts)
-        right = right.take(rights)
+        left = tables.take(left, lefts)
+        right = tables.take(right, rights)
         if self.how == "full_outer":
             for name, other_name in zip(self.left.names, self.right.names, strict=True):
                 left = tables.with_column(left, name, _coalesced(left[name], right[other_name]))
@@ -176,9 +177,11 @@ class Joined(ByKey):
         self.join = join
         self.is_sorted = is_sorted
 
-    def _sampled_bounds(self, exchange: Exchange, partitions: int) -> tuple[Block, Array | None]:
-        with _naming_keys(self._orders, exchange.empty):
-            return super()._sampled_bounds(exchange, partitions)
+    def _sampled_bounds(
+        self, exchange: Exchange, orders: Sequence[Order], partitions: int
+    ) -> tuple[Block, Array | None]:
+        with _naming_keys(orders, exchange.empty):
+            return super()._sampled_bounds(exchange, orders, partitions)
 
 
 class _Held(Node):
@@ -312,7 +315,7 @@ class _Probe:
             streamed = block if rows is None else tables.take(block, rows)
             yield tables.table(
                 {
-                    new: index.rows[name].take(matches) if side == self.small else streamed[name]
+                    new: columns.take(index.rows[name], matches) if side == self.small else streamed[name]
                     for new, (side, name) in self.origins.items()
                 }
             )

@@ -67,7 +67,7 @@ class _Reader:
     def _filtered(self, block: Block) -> Block:
         if self.condition is None:
             return block
-        return block.filter(arrow_filters.fitted(self.condition, block.schema)).select(self.names)
+        return tables.where(block, arrow_filters.fitted(self.condition, block.schema)).select(self.names)
 
 
 def _with_dictionaries(schema: pa.Schema, block: Block, encoded: Sequence[str]) -> pa.Schema:
@@ -171,7 +171,7 @@ class ParquetSource(Source):
         self._has_named_columns = bool(names)
         if expression is not None and not self._footers.is_complete:
             try:
-                pa.Table.from_batches([], self._footers.schema).filter(expression)
+                tables.where(pa.Table.from_batches([], self._footers.schema), expression)
             except pa.ArrowException:  # The filter may need a column that only other files have.
                 self._footers.complete()
 
