@@ -14,6 +14,7 @@ from mobula.data._blocks.formats import BatchFormat, check_format
 from mobula.data._blocks.keys import Order
 from mobula.data._engine import functions, shapes
 from mobula.data._engine.compute import Compute, ComputeOptions
+from mobula.data._engine.distinct import Distinct
 from mobula.data._engine.effects import projection, selection
 from mobula.data._engine.evaluation import evaluated
 from mobula.data._engine.exchange import ByKey, Repartition, Sort
@@ -26,8 +27,8 @@ from mobula.data._engine.sampling import Sample, Seed, Shuffle, ShuffleBatches, 
 from mobula.data._engine.task import RESIZE, Step
 from mobula.data._grouped import GroupedData
 from mobula.data._iterator import DataIterator, shares
-from mobula.data._splitting import is_test_row, proportional_bounds, stratified
 from mobula.data._provenance import Provenance
+from mobula.data._splitting import is_test_row, proportional_bounds, stratified
 from mobula.data._table_writing import TableWriting
 from mobula.data.expressions import Expr, parse
 
@@ -113,8 +114,8 @@ class Dataset(TableWriting):
             fn: a function, which runs in tasks, or a callable class, which runs in a pool of actors.
             batch_size: the number of rows in a batch. The last batch of a task may have fewer. By default, and with
                 "default" or "auto", each block is one batch.
-            batch_format: what the function gets: a dict of arrays ("numpy", the default), a DataFrame ("pandas") or a
-                table ("pyarrow").
+            batch_format: what the function gets: a dict of arrays ("numpy", the default), a DataFrame ("pandas" or
+                "polars") or a table ("pyarrow").
             zero_copy_batch: True avoids a copy, but the arrays are then read-only. By default they are writable.
             udf_modifying_row_count: by default, the function may change the number of rows. False promises that it does
                 not, which lets a later `limit` apply before the function.
@@ -199,7 +200,7 @@ class Dataset(TableWriting):
         Args:
             col: the name of the column.
             fn: a function that takes a batch, and returns one value for each of its rows.
-            batch_format: what the function gets: "pandas", which is the default, "numpy" or "pyarrow".
+            batch_format: what the function gets: "pandas", which is the default, "numpy", "polars" or "pyarrow".
             **options: the resources and the concurrency of the tasks. See `ComputeOptions`.
 
         Examples:
@@ -492,6 +493,26 @@ class Dataset(TableWriting):
         """
         check_count("num_partitions", num_partitions)
         return GroupedData(self, [] if key is None else column_names("key", key), num_partitions)
+
+    def distinct(self, cols: str | Sequence[str] | None = None) -> Dataset:
+        """Removes repeated rows. Of the rows that are equal in some columns, it keeps the first.
+
+        Null equals null, and NaN equals NaN. The result is sorted by those columns, as groups are by their keys.
+
+        Args:
+            cols: a name, or a list of names. The default is all columns. The result has all columns in either case.
+
+        Examples:
+            >>> from mobula import data
+            >>> data.from_items(["tea", "jam", "tea"]).distinct().take_all()
+            [{'item': 'jam'}, {'item': 'tea'}]
+            >>> data.from_blocks([{"shop": ["a", "a", "b"], "units": [1, 3, 5]}]).distinct("shop").take_all()
+            [{'shop': 'a', 'units': 1}, {'shop': 'b', 'units': 5}]
+        """
+        names = None if cols is None else column_names("cols", cols)
+        if names is not None and not names:
+            raise ValueError("distinct needs at least one column, or None for all columns")
+        return self._derive(Distinct(self._plan, names))
 
     def union(self, *other: Dataset) -> Dataset:
         """Appends the rows of other datasets.

@@ -69,7 +69,7 @@ class GroupedData:
 
         Args:
             fn: a function or a callable class, which takes a group, and returns or yields batches of any length.
-            batch_format: what the function gets: "pandas", which is the default, "numpy" or "pyarrow".
+            batch_format: what the function gets: "pandas", which is the default, "numpy", "polars" or "pyarrow".
             zero_copy_batch: True avoids a copy, but the arrays are then read-only. By default they are writable.
             **options: the function's further arguments, its resources and its concurrency. See `FunctionOptions`.
 

@@ -120,7 +120,8 @@ class Iteration:
         """Returns an iterable of batches. Each loop over it runs the plan again.
 
         Args:
-            batch_format: a dict of arrays ("numpy", the default), a DataFrame ("pandas") or a table ("pyarrow").
+            batch_format: a dict of arrays ("numpy", the default), a DataFrame ("pandas" or "polars") or a table
+                ("pyarrow").
             **options: the size of the batches, which is 256 rows by default, and their shuffling. See `BatchOptions`.
 
         Examples:

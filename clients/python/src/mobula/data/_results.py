@@ -143,7 +143,7 @@ class Results(Iteration):
 
         Args:
             batch_size: the greatest number of rows, by default 20.
-            batch_format: "numpy", which is the default, "pandas" or "pyarrow".
+            batch_format: "numpy", which is the default, "pandas", "polars" or "pyarrow".
 
         Raises:
             ValueError: if there are no rows.

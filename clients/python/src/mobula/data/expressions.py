@@ -16,7 +16,17 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, Self
 
 from mobula._library_api.ray_options import refuse_attributes, unsupported
-from mobula.data._blocks import categories, columns, comparisons, constants, decimals, lists, tables
+from mobula.data._blocks import (
+    arithmetic,
+    branches,
+    categories,
+    columns,
+    comparisons,
+    constants,
+    decimals,
+    lists,
+    tables,
+)
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.tables import Block
 from mobula.data._engine import evaluation, shapes
@@ -36,6 +46,8 @@ if TYPE_CHECKING:
 __all__ = [
     "DataType",
     "Expr",
+    "Then",
+    "When",
     "col",
     "download",
     "lit",
@@ -47,6 +59,7 @@ __all__ = [
     "udf",
     "unnest",
     "uuid",
+    "when",
 ]
 
 Kernel = str | Callable[..., Column]
@@ -55,12 +68,18 @@ Kernel = str | Callable[..., Column]
 
 def _call(text: str, kernel: Kernel, operands: Iterable[object], /, *args: object, **kwargs: object) -> Expr:
     """Returns the expression ``kernel(*operands, *args, **kwargs)``."""
-    inputs = [each if isinstance(each, Expr) else lit(each) for each in operands]
-    return Expr(
-        text,
-        functools.partial(_evaluate, text, kernel, inputs, args, kwargs),
-        needs=[need for each in inputs for need in each._needs],
-    )._with_shape(shapes.of_function(each._shape for each in inputs))
+    inputs = list(map(_operand, operands))
+    return _of_parts(text, functools.partial(_evaluate, text, kernel, inputs, args, kwargs), inputs)
+
+
+def _operand(value: object) -> Expr:
+    return value if isinstance(value, Expr) else lit(value)
+
+
+def _of_parts(text: str, value: Callable[[Block], Column], parts: Sequence[Expr]) -> Expr:
+    """Returns an expression that depends on nothing but other expressions."""
+    needs = [need for each in parts for need in each._needs]
+    return Expr(text, value, needs=needs)._with_shape(shapes.of_function(each._shape for each in parts))
 
 
 def _shape_of(operand: object) -> Shape:
@@ -204,67 +223,6 @@ _TESTS: dict[str, Callable[[Shape], Shape]] = {
 }
 
 
-def _add(left: Column, right: Column) -> Column:
-    if all(value.type in (pa.string(), pa.large_string()) for value in (left, right)):
-        return pc.binary_join_element_wise(left, right.cast(left.type), pa.scalar("", left.type))
-    return pc.add_checked(left, right)
-
-
-def _subtract(left: Column, right: Column) -> Column:
-    return pc.subtract_checked(left, right)
-
-
-def _multiply(left: Column, right: Column) -> Column:
-    return pc.multiply_checked(left, right)
-
-
-def _cast(values: Column, *args: Any, **options: Any) -> Column:
-    result = pc.cast(values, *args, **options)
-    if pa.types.is_decimal(values.type) and pa.types.is_floating(result.type):
-        return decimals.to_floats(values).cast(result.type)
-    return result
-
-
-def _checked(kernel: str, *values: Column, **options: Any) -> Column:
-    """Calls one of Arrow's functions so that integers raise an error instead of wrapping around.
-
-    Floats give infinity or NaN.
-    """
-    return pc.call_function(
-        f"{kernel}_checked" if all(pa.types.is_integer(value.type) for value in values) else kernel,
-        list(values),
-        **options,
-    )
-
-
-_divide = functools.partial(_checked, "divide")
-
-
-def _negate(values: Column, *args: Any, **options: Any) -> Column:
-    return _checked(
-        "negate", values.cast(pa.int64()) if pa.types.is_unsigned_integer(values.type) else values, *args, **options
-    )
-
-
-def _floor_divide(left: Column, right: Column) -> Column:
-    quotient = _divide(left, right)
-    return quotient if pa.types.is_integer(quotient.type) else pc.floor(quotient)
-
-
-def _remainder(left: Column, right: Column) -> Column:
-    return pc.subtract(left, pc.multiply(_floor_divide(left, right), right))
-
-
-def _logical(kernel: str, *values: Column) -> Column:
-    return pc.call_function(
-        kernel, [value.cast(pa.bool_()) if pa.types.is_null(value.type) else value for value in values]
-    )
-
-
-_and = functools.partial(_logical, "and_kleene")
-_or = functools.partial(_logical, "or_kleene")
-
-
 @refuse_attributes(
     "data_type expand_projection get_type is_idempotent nullable structurally_equals to_field to_pyarrow"
 )
@@ -336,26 +294,26 @@ class Expr:
             "with each comparison in parentheses"
         )
 
-    __add__ = _arithmetic("+", _add)
-    __radd__ = _arithmetic("+", _add, True)
-    __sub__ = _arithmetic("-", _subtract)
-    __rsub__ = _arithmetic("-", _subtract, True)
-    __mul__ = _arithmetic("*", _multiply)
-    __rmul__ = _arithmetic("*", _multiply, True)
-    __truediv__ = _division("/", _divide)
-    __rtruediv__ = _division("/", _divide, True)
-    __floordiv__ = _division("//", _floor_divide)
-    __rfloordiv__ = _division("//", _floor_divide, True)
-    __mod__ = _division("%", _remainder)
-    __rmod__ = _division("%", _remainder, True)
-    __and__ = _operator("&", _and)
-    __or__ = _operator("|", _or)
+    __add__ = _arithmetic("+", arithmetic.add)
+    __radd__ = _arithmetic("+", arithmetic.add, True)
+    __sub__ = _arithmetic("-", arithmetic.subtract)
+    __rsub__ = _arithmetic("-", arithmetic.subtract, True)
+    __mul__ = _arithmetic("*", arithmetic.multiply)
+    __rmul__ = _arithmetic("*", arithmetic.multiply, True)
+    __truediv__ = _division("/", arithmetic.divide)
+    __rtruediv__ = _division("/", arithmetic.divide, True)
+    __floordiv__ = _division("//", arithmetic.floor_divide)
+    __rfloordiv__ = _division("//", arithmetic.floor_divide, True)
+    __mod__ = _division("%", arithmetic.remainder)
+    __rmod__ = _division("%", arithmetic.remainder, True)
+    __and__ = _operator("&", arithmetic.logical_and)
+    __or__ = _operator("|", arithmetic.logical_or)
     __lt__ = _comparison("<", "less")
     __le__ = _comparison("<=", "less_equal")
     __gt__ = _comparison(">", "greater")
     __ge__ = _comparison(">=", "greater_equal")
     __eq__, __ne__ = _comparison("==", "equal"), _comparison("!=", "not_equal")  # type: ignore[assignment]
-    __pow__ = _arithmetic("**", functools.partial(_checked, "power"))
+    __pow__ = _arithmetic("**", functools.partial(arithmetic.checked, "power"))
     __invert__, is_null, is_not_null = map(_method, ("invert", "is_null", "is_valid"))
     ceil, floor, round, trunc, sign = map(_method, ("ceil", "floor", "round", "trunc", "sign"))
     exp, ln, log2, log10 = map(_method, ("exp", "ln", "log2", "log10"))
@@ -370,7 +328,7 @@ class Expr:
             >>> data.from_items(["3"]).with_column("half", col("item").cast("double") / 2).take_all()
             [{'item': '3', 'half': 1.5}]
         """
-        return _call(f"cast({', '.join(map(repr, (self, *args)))})", _cast, [self], *args, **kwargs)
+        return _call(f"cast({', '.join(map(repr, (self, *args)))})", arithmetic.cast, [self], *args, **kwargs)
 
     def power(self, other: object = None, *, exponent: object = None) -> Expr:
         """The value raised to a power, which has either name."""
@@ -392,11 +350,11 @@ class Expr:
 
     def negate(self, *args: object, **kwargs: Any) -> Expr:
         """The negated value. The arguments are passed to Arrow's function."""
-        return _call(f"negate({self})", _negate, [self], *args, **kwargs)
+        return _call(f"negate({self})", arithmetic.negate, [self], *args, **kwargs)
 
     def abs(self, *args: object, **kwargs: Any) -> Expr:
         """The absolute value. The arguments are passed to Arrow's function."""
-        return _call(f"abs({self})", functools.partial(_checked, "abs"), [self], *args, **kwargs)
+        return _call(f"abs({self})", functools.partial(arithmetic.checked, "abs"), [self], *args, **kwargs)
 
     __neg__ = negate
     __abs__ = abs
@@ -417,6 +375,22 @@ class Expr:
     def not_in(self, values: Iterable[object]) -> Expr:
         """Whether the value is none of these."""
         return ~self.is_in(values)
+
+    def fill_null(self, value: object) -> Expr:
+        """The value, or another value where it is null. NaN is not null.
+
+        Args:
+            value: a constant or an expression. The types are joined as in `when`.
+
+        Examples:
+            >>> from mobula import data
+            >>> from mobula.data.expressions import col
+            >>> data.from_items([2, None]).with_column("item", col("item").fill_null(0)).take_all()
+            [{'item': 2}, {'item': 0}]
+        """
+        other = _operand(value)
+        text = f"fill_null({self}, {other})"
+        return _of_parts(text, functools.partial(branches.fill, text, self.evaluate, _for_rows(other)), [self, other])
 
     def alias(self, name: builtins.str) -> Expr:
         """The same expression, with the name that `Dataset.with_columns` gives its column."""
@@ -653,6 +627,76 @@ def lit(value: object) -> Expr:
     """
     scalar = constants.scalar(value)
     return Expr(repr(value), lambda block: scalar)._with_shape(shapes.of_constant(value))
+
+
+def when(condition: Expr) -> When:
+    """Begins a choice between values, as ``CASE`` does in SQL: ``when(a).then(x).when(b).then(y).otherwise(z)``.
+
+    Each row gets the value of the first condition that is true for it. A null condition is not true. Without
+    ``otherwise``, the remaining rows get null. A value is computed only for its own rows, so a condition can prevent a
+    division by zero.
+
+    The result has a type that holds all values. A constant takes the type of the other values if it fits.
+
+    Args:
+        condition: an expression whose values are booleans.
+
+    Examples:
+        >>> from mobula import data
+        >>> from mobula.data.expressions import col, when
+        >>> size = when(col("item") > 9).then("large").when(col("item") > 3).then("medium").otherwise("small")
+        >>> [row["size"] for row in data.from_items([1, 5, 10]).with_column("size", size).take_all()]
+        ['small', 'medium', 'large']
+    """
+    return When((), condition)
+
+
+class When:
+    """A condition of `when` that still needs its value."""
+
+    def __init__(self, earlier: Sequence[tuple[Expr, Expr]], condition: Expr) -> None:
+        if not isinstance(condition, Expr):
+            raise TypeError(f'when needs a condition such as col("a") > 1, not {condition!r}')
+        self._earlier = earlier
+        self._condition = condition
+
+    def then(self, value: object) -> Then:
+        """Gives the rows that meet the condition a constant or an expression. A text is a constant."""
+        return Then([*self._earlier, (self._condition, _operand(value))])
+
+    def __repr__(self) -> str:
+        return f"when({self._condition}) without then()"
+
+
+class Then(Expr):
+    """A choice of `when`, which is null for the rows that meet none of its conditions."""
+
+    def __init__(self, cases: Sequence[tuple[Expr, Expr]]) -> None:
+        choice = _choice(cases, None)
+        super().__init__(choice._text, choice._value, needs=choice._needs)
+        self._shape = choice._shape
+        self._cases = cases
+
+    def when(self, condition: Expr) -> When:
+        """Adds a condition for the remaining rows."""
+        return When(self._cases, condition)
+
+    def otherwise(self, value: object) -> Expr:
+        """Gives the remaining rows a constant or an expression."""
+        return _choice(self._cases, value)
+
+
+def _choice(cases: Sequence[tuple[Expr, Expr]], default: object) -> Expr:
+    text = ".".join(f"when({condition}).then({value})" for condition, value in cases)
+    text += "" if default is None else f".otherwise({default!r})"
+    parts = [*(each for case in cases for each in case), _operand(default)]
+    return _of_parts(text, functools.partial(branches.choose, text, list(map(_for_rows, parts))), parts)
+
+
+def _for_rows(expr: Expr) -> branches.Part:
+    reads = expr._shape.reads
+    # The hidden columns that an expression needs are not among those that it reads.
+    return branches.Part(expr._text, expr._value, None if reads is None or expr._needs else sorted(reads))
 
 
 def _generated(text: str, make: Callable[[int, int, int], Column], seeds: Seeds) -> Expr:

@@ -259,7 +259,7 @@ def test_datasets_run_in_threads_and_in_tasks():
         (lambda d: col("id") > 1 and col("id") < 3, "write &"),
         (lambda d: d.map(dict.copy, num_cpu=1), "no option 'num_cpu'"),
         (lambda d: d.map(dict.copy, concurrency=0), "at least 1"),
-        (lambda d: d.map_batches(len, batch_format="polars"), "batch_format must be"),
+        (lambda d: d.map_batches(len, batch_format="cudf"), "batch_format must be"),
         (
             lambda d: d.union(data.from_items([{"id": "a"}])).to_pandas(),
             "'id' has incompatible types: int64 and string",

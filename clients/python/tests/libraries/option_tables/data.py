@@ -193,6 +193,7 @@ TABLE = Table(
         # Rearranging and splitting
         "Dataset.random_sample Dataset.random_shuffle Dataset.randomize_block_order": {"seed": _SEEDS},
         "RandomSeedConfig": {"seed reseed_after_execution": _SEEDS},
+        "Dataset.distinct": {"cols": Tested("test_distinct_keeps_the_first_row_of_each_key")},
         "Dataset.sort": {"descending boundaries": _REARRANGE},
         "Dataset.repartition": {
             "num_blocks target_num_rows_per_block shuffle keys": _REARRANGE,

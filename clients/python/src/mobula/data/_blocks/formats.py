@@ -1,11 +1,11 @@
-"""Blocks as programs see them: rows, and batches of NumPy, pandas or Arrow."""
+"""Blocks as programs see them: rows, and batches of NumPy, pandas, Polars or Arrow."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence, Sized
 from typing import Any, Literal, TypeAlias
 
-from mobula.data._blocks import columns, missing, tables
+from mobula.data._blocks import columns, missing, polars_frames, tables
 from mobula.data._blocks.columns import Column
 from mobula.data._blocks.tables import Block
 from mobula.data._lazy import is_frame, np, pa, pd
@@ -13,15 +13,15 @@ from mobula.data._lazy import is_frame, np, pa, pd
 Row: TypeAlias = dict[str, Any]
 Batch: TypeAlias = Any
 """A dict of NumPy arrays, a DataFrame or an Arrow table, as the `BatchFormat` says."""
-BatchFormat: TypeAlias = Literal["default", "numpy", "pandas", "pyarrow"] | None
+BatchFormat: TypeAlias = Literal["default", "numpy", "pandas", "polars", "pyarrow"] | None
 
 _ROWS_AT_ONCE = 4096
 
 
 def check_format(batch_format: object) -> None:
     """Raises ValueError for what is no BatchFormat."""
-    if batch_format not in ("default", "numpy", "pandas", "pyarrow", None):
-        raise ValueError(f'batch_format must be "numpy", "pandas" or "pyarrow", not {batch_format!r}')
+    if batch_format not in ("default", "numpy", "pandas", "polars", "pyarrow", None):
+        raise ValueError(f'batch_format must be "numpy", "pandas", "polars" or "pyarrow", not {batch_format!r}')
 
 
 def to_batch(
@@ -33,6 +33,8 @@ def to_batch(
     """
     if batch_format in ("pyarrow", None):
         return block
+    if batch_format == "polars":
+        return polars_frames.to_frame(block)
     if batch_format == "pandas":
         return to_frame(block, marks=marks, arrow_types=arrow_types)
     return {
@@ -129,7 +131,7 @@ def _for_pandas(column: Column, marks: bool) -> Any:
 
 
 def _inferred(name: str, values: Any) -> Column:
-    return columns.to_arrow(values)
+    return polars_frames.to_column(values) if polars_frames.is_series(values) else columns.to_arrow(values)
 
 
 def from_batch(batch: Batch, convert: Callable[[str, Any], Column] = _inferred) -> Block:
@@ -141,6 +143,8 @@ def from_batch(batch: Batch, convert: Callable[[str, Any], Column] = _inferred) 
         return tables.with_aligned_categories(batch)
     if isinstance(batch, pa.RecordBatch):
         return pa.Table.from_batches([batch])
+    if polars_frames.is_frame(batch):
+        batch = batch.to_dict()
     if not isinstance(batch, Mapping) and not is_frame(batch):
         raise ValueError(
             f'a batch is a dict of columns such as {{"result": values}}, a DataFrame or an Arrow table, '

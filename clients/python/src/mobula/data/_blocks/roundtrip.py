@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from mobula._library_api import pickling
-from mobula.data._blocks import columns, formats, missing, pandas_metadata, tables
+from mobula.data._blocks import columns, formats, missing, pandas_metadata, polars_frames, tables
 from mobula.data._blocks.categories import warn_of_lost_order
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.formats import Batch, BatchFormat
@@ -33,6 +33,8 @@ class RoundTrip:
         self._format: BatchFormat = batch_format
         self._arrow_types = arrow_types
         self.batch = formats.to_batch(block, batch_format, writable=writable, marks=True, arrow_types=arrow_types)
+        # The function may change the frame.
+        self._polars_types = dict(self.batch.schema) if batch_format == "polars" else {}
         self._given = (
             {id(values): (name, values) for name, values in self.batch.items()} if isinstance(self.batch, dict) else {}
         )
@@ -58,15 +60,22 @@ class RoundTrip:
         given_name, given = self._given.get(id(values), (name, None))
         if isinstance(values, pa.Array | pa.ChunkedArray):
             return columns.copied(values)
+        if polars_frames.is_series(values) or polars_frames.is_frame(values):
+            return self._from_polars(name, values)
         if self._arrow_types and is_instance(getattr(values, "dtype", None), "pandas", "ArrowDtype"):
             return columns.copied(pa.array(values))
         original = self._originals.get(given_name)
         if values is given and original is not None and not self._has_marks and _is_number(original.type):
             return columns.to_arrow(values)  # most columns of most batches
         column = self._converted(values, original is not None and columns.is_list(original.type))
-        if original is not None and self._format not in ("pyarrow", None):
+        if original is not None and self._format not in ("polars", "pyarrow", None):
             column = self._restored(column, values, original)
         return column if values is given else columns.copied(column)
+
+    def _from_polars(self, name: str, values: Any) -> Column:
+        if name in self._polars_types and polars_frames.is_series(values) and values.dtype == self._polars_types[name]:
+            return polars_frames.restored(values, self._originals[name])
+        return polars_frames.to_column(values)
 
     def _converted(self, values: Any, is_list: bool) -> Column:
         is_series = is_instance(values, "pandas", "Series")
