@@ -38,6 +38,7 @@ extra:
     tests/bench/results/autoscaler.md: benchmarks/autoscaler.md
     tests/bench/results/dashboard.md: benchmarks/dashboard.md
     tests/bench/results/data.md: benchmarks/data.md
+    tests/bench/results/aggregations.md: benchmarks/aggregations.md
     tests/bench/results/embedding.md: benchmarks/embedding.md
     tests/bench/results/resume.md: benchmarks/resume.md
     tests/bench/results/train.md: benchmarks/train.md
@@ -287,6 +288,7 @@ nav:
           - benchmarks/autoscaler.md
           - benchmarks/dashboard.md
           - benchmarks/data.md
+          - benchmarks/aggregations.md
           - benchmarks/embedding.md
           - benchmarks/resume.md
           - benchmarks/train.md

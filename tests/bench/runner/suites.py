@@ -88,6 +88,8 @@ def serve() -> list[Step]:
         script("uvicorn", "serve/measure.py on_uvicorn", 3),
         script("Ray, fast mode", "serve/measure.py on_serve", 1, **fast),
         script("Ray", "serve/measure.py on_serve"),
+        replace(drop_in("serve/measure.py on_two_nodes"), rounds=3),
+        script("Ray", "serve/measure.py on_two_nodes"),
         *compared("serve/measure.py", "lifecycle"),
         script("Mobula", "serve/faults.py under_faults"),
     ]
@@ -228,6 +230,7 @@ SUITES = {
         ["ray", "daft", "duckdb", "polars", "pyarrow", "numpy", "torch"],
         minutes=60,
     ),
+    "aggregations": Suite([script("Mobula", "aggregations/measure.py with_duckdb")], ["duckdb", "pyarrow", "numpy"]),
     "embedding": Suite(
         [script("Mobula", "embedding/measure.py with_peers")],
         ["ray", "daft", "sentence-transformers", "torch"],
