@@ -246,7 +246,12 @@ class ControlLoop:
         )
         config = deployment.spec.config
         return Table(
-            tuple(running), config.max_ongoing_requests, config.max_queued_requests, failure, tuple(running.values())
+            tuple(running),
+            config.max_ongoing_requests,
+            config.max_queued_requests,
+            failure,
+            nodes=tuple(running.values()),
+            on_trial=deployment.trial is not None and self.state.apps[deployment.spec.app].proven is not None,
         )
 
     def close(self) -> None:

@@ -60,6 +60,7 @@ class ProxySet:
         self._changed = changed
         self._proxies = {node: _Proxy(name, adopted=True) for node, name in state.proxies.items()}
         self._plan: dict[str, object] = {}
+        self._preferred: dict[str, str] = {}  # the node whose proxy prefers a replica, by the replica's id
         self._prefers_near = os.environ.get("RAY_SERVE_PROXY_PREFER_LOCAL_NODE_ROUTING", "1") == "1"
         self._published_at = time.monotonic()
         self._errors: dict[str, str] = {}  # the last printed error, by node
@@ -125,8 +126,9 @@ class ProxySet:
             if (deployment := self._state.deployments.get(key)) is not None
         }
         plan: dict[str, object] = {"Deployments": deployments, "Routes": _applications.routes(self._state)}
-        if is_new := plan != self._plan:
-            self._plan = plan
+        preferred = {replica: node for table in tables.values() for replica, node in table.preferred_nodes().items()}
+        if is_new := (plan, preferred) != (self._plan, self._preferred):
+            self._plan, self._preferred = plan, preferred
             self._published_at = time.monotonic()
             self.serial += 1
         for node, proxy in self._proxies.items():
@@ -204,7 +206,7 @@ class ProxySet:
     async def _send_plans(self, node: str, proxy: _Proxy, actor: ActorHandle[Any]) -> None:
         while not proxy.stopping:
             proxy.due.clear()
-            near = [r.id for r in self._state.replicas.values() if r.node == node and self._prefers_near]
+            near = [replica for replica, at in self._preferred.items() if at == node and self._prefers_near]
             own = {"Serial": self.serial, "Draining": proxy.draining_since is not None, "Near": near}
             await actor.apply.remote(json.dumps(self._plan | own).encode())
             if proxy.finishing_since is not None:

@@ -315,9 +315,9 @@ class Router:
                 elif (actor := _actors.find(_actors.REPLICA + replica, self._session, _FIND_S)) is not None:
                     found[replica] = Peer(self, replica, actor)
         own_node = self._session.node_id.hex()
-        for replica, node in zip(table.replicas, table.nodes, strict=False):
-            if replica in found:
-                found[replica].near = node == own_node
+        nodes = table.preferred_nodes()
+        for replica, peer in found.items():
+            peer.near = nodes.get(replica) == own_node
         with self._guard:
             self._table = table
             self._replicas = found

@@ -137,6 +137,11 @@ class Table:
     failure: str  # why no replica starts
     # The nodes of the replicas. A replica never moves, and a table that has passed an earlier version lacks them.
     nodes: tuple[str, ...] = field(default=(), compare=False)
+    on_trial: bool = False  # Callers then prefer no node, so that the new replicas get their share of the requests.
+
+    def preferred_nodes(self) -> dict[str, str]:
+        """Returns the node whose callers prefer a replica, by the replica's id."""
+        return {} if self.on_trial else dict(zip(self.replicas, self.nodes, strict=False))
 
     def __setstate__(self, state: list[Any]) -> None:
         Table.__init__(self, *state)

@@ -95,3 +95,30 @@ def test_the_table_and_the_report_of_an_earlier_version_are_understood():
     table.__setstate__([("a",), 5, -1, ""])
     report.__setstate__(["url", "", 1, [], {}])
     assert (table, table.nodes, report) == (Table(("a",), 5, -1, "", ("node",)), (), Report("url", serial=1))
+
+
+def test_no_node_is_preferred_while_an_update_tries_its_replicas(service):
+    events = service.events
+
+    @serve.deployment(num_replicas=2, ray_actor_options={"num_cpus": 0})
+    class Model:
+        async def __init__(self, *, waits):
+            if waits:
+                await events.wait.remote("the update may go on")
+
+        def __call__(self):
+            return mobula.get_runtime_context().get_node_id()
+
+    def answering_nodes():
+        by_proxy = {requests.get(f"{service.url}/model", timeout=120).text for _ in range(4)}
+        return len(by_proxy), len({handle.remote().result() for _ in range(4)})
+
+    handle = serve.run(Model.bind(waits=False), name="model", route_prefix="/model")
+    with ThreadPoolExecutor(1) as thread:
+        update = thread.submit(serve.run, Model.bind(waits=True), name="model", route_prefix="/model")
+        try:
+            eventually(lambda: [answering_nodes(), answering_nodes()] == [(2, 2)] * 2)
+        finally:
+            events.set.remote("the update may go on")
+    update.result()
+    eventually(lambda: answering_nodes() == (1, 1))
