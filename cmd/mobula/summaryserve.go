@@ -22,7 +22,7 @@ const outdatedAfter = 30 * time.Second
 var (
 	// replicaControl matches the functions by which Serve controls a replica. The dashboard has the same expression.
 	replicaControl = regexp.MustCompile(`^[^./]+:[^./]+(\.(__ray_ready__|activity|answered|autoscaling_stats|` +
-		`build|check_health|configure|deliver|ping|ping_as|stop|take|watchdog))?$`)
+		`build|check_health|configure|deliver|is_busy|ping|ping_as|stop|take|watchdog))?$`)
 	libraryFunction = regexp.MustCompile(`^(mobula|ray)\.[\w.<>]+$`)
 )
 

@@ -7,7 +7,7 @@ import { duration } from "./format";
 
 /** cmd/mobula/summaryserve.go has the same expression. */
 const REPLICA_CONTROL =
-  /^[^./]+:[^./]+(\.(__ray_ready__|activity|answered|autoscaling_stats|build|check_health|configure|deliver|ping|ping_as|stop|take|watchdog))?$/;
+  /^[^./]+:[^./]+(\.(__ray_ready__|activity|answered|autoscaling_stats|build|check_health|configure|deliver|is_busy|ping|ping_as|stop|take|watchdog))?$/;
 
 export type Values = Record<string, unknown>;
 
