@@ -53,7 +53,7 @@ class Report:
     finished: bool = False  # and has no request left
 
     def __setstate__(self, state: list[Any]) -> None:
-        Report.__init__(self, *state)  # The report of an earlier version has fewer fields.
+        Report.__init__(self, *state[: len(dataclasses.fields(self))])  # Another version may have fewer or more fields.
 
 
 def nanoseconds(seconds: float | None) -> int:

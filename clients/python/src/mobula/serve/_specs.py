@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import secrets
 from collections import Counter
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
@@ -144,4 +144,4 @@ class Table:
         return {} if self.on_trial else dict(zip(self.replicas, self.nodes, strict=False))
 
     def __setstate__(self, state: list[Any]) -> None:
-        Table.__init__(self, *state)
+        Table.__init__(self, *state[: len(fields(self))])  # Another version may have fewer or more fields.

@@ -90,11 +90,14 @@ def test_a_router_counts_until_it_stops_pinging():
     assert [callers.note(*ping) for ping in [("a", 0), ("b", 1), ("a", 1.5), ("c", 3.2), ("c", 9)]] == [1, 2, 2, 2, 1]
 
 
-def test_the_table_and_the_report_of_an_earlier_version_are_understood():
+def test_the_table_and_the_report_of_another_version_are_understood():
     table, report = object.__new__(Table), object.__new__(Report)
     table.__setstate__([("a",), 5, -1, ""])
     report.__setstate__(["url", "", 1, [], {}])
     assert (table, table.nodes, report) == (Table(("a",), 5, -1, "", ("node",)), (), Report("url", serial=1))
+    table.__setstate__([*table.__getstate__(), "a later field"])
+    report.__setstate__([*report.__getstate__(), "a later field"])
+    assert (table.replicas, report.url) == (("a",), "url")
 
 
 def test_no_node_is_preferred_while_an_update_tries_its_replicas(service):
