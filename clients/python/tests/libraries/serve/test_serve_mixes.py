@@ -2,6 +2,7 @@
 
 A client's plan says what its handler does, and how the client behaves. A message is a line with its sender, its number
 and padding. The order between senders is not defined, so a client records the messages of each sender separately.
+MOBULA_TEST_SEED is the first seed, and MOBULA_TEST_SEEDS is the number of seeds.
 """
 
 import asyncio
@@ -25,7 +26,7 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 from mobula import serve
 
 FIRST_SEED = int(os.environ.get("MOBULA_TEST_SEED", "1"))
-LONG_SEEDS = int(os.environ.get("MOBULA_TEST_SEEDS", "150"))
+SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("MOBULA_TEST_SEEDS", "150")))
 CLIENTS = 12
 WAIT_S = 120
 RACER = 9
@@ -269,9 +270,10 @@ def servers(serve_node):
         yield {"uvicorn": url} | {path: f"{serve_node}/{path}" for path in PATHS}
 
 
-@pytest.mark.parametrize("count", [8, pytest.param(LONG_SEEDS, marks=pytest.mark.long)])
-def test_each_client_of_a_random_mix_sees_what_it_sees_under_uvicorn(servers, count):
-    for seed in range(FIRST_SEED, FIRST_SEED + count):
+@pytest.mark.quick_cases(str(FIRST_SEED))
+@pytest.mark.parametrize("seeds", [SEEDS[at : at + 10] for at in range(0, len(SEEDS), 10)], ids=lambda each: each[0])
+def test_each_client_of_a_random_mix_sees_what_it_sees_under_uvicorn(servers, seeds):
+    for seed in seeds:
         rng = random.Random(seed)
         plans = [random_plan(rng) for _ in range(CLIENTS)]
         seen = {name: asyncio.run(see_all(url, plans)) for name, url in servers.items()}
