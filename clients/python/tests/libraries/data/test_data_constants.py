@@ -36,6 +36,7 @@ def pushed(condition, source):
     return kept(condition, *blocks), sum(map(len, blocks))
 
 
+@SOME_ARE_QUICK
 @EACH_TYPE
 def test_each_comparison_gives_the_rows_of_duckdb(kind):
     rows = table_of(kind)

@@ -160,7 +160,7 @@ def test_skipping_changes_no_result(read, tmp_path, seed):
         try:
             if is_arrow:
                 built = expression(condition, pc.field, lambda each: ~each if rng.random() < 0.3 else each)
-                expected = row_numbers(block.filter(built) for block in blocks)
+                expected = row_numbers(block.filter(arrow_filters.fitted(built, block.schema)) for block in blocks)
             else:
                 where = functools.partial(operations.where, expression(condition, col))
                 expected = row_numbers(map(where, blocks))

@@ -39,6 +39,7 @@ def write(path, text, binary):
     return lambda **options: data.read_parquet(path, **options)
 
 
+@pytest.mark.quick_cases("filter", "outer join")
 @pytest.mark.parametrize("name", PLANS)
 def test_views_give_the_rows_of_plain_texts(tmp_path, name):
     views = write(tmp_path / "views.parquet", pa.string_view(), pa.binary_view())
