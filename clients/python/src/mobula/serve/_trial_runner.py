@@ -23,12 +23,12 @@ _OTHERS_MAX = 6
 """How many replicas of the deployment, and how many of others, are asked whether the application has requests."""
 _POLL_S = 0.05
 _CHECK_EVERY_S = 0.25
-_RECHECK_EVERY_S = 1
-"""The pause after a failed health check."""
+_RECHECK_S = 60
+"""The pause after a failed health check, if the periodic checks are even rarer."""
 _QUIET_S = 0.5
 """If no replica has had a request for this long, the trial does not wait for one."""
 _FIRST_REQUEST_MAX_S = 5  # limits.md: serveTrialRequest
-"""How long the trial waits for the end of a replica's first request, if its event loop answers."""
+"""How long the trial waits for the end of a replica's first request, or for its blocked event loop."""
 
 
 def has_served(own: _activity.Activity | None, others_busy: bool, elapsed_s: float) -> bool:
@@ -37,7 +37,7 @@ def has_served(own: _activity.Activity | None, others_busy: bool, elapsed_s: flo
     ``own`` is None while the replica does not answer. ``elapsed_s`` is the time since it could get requests.
     """
     if own is None:
-        return False
+        return elapsed_s >= _FIRST_REQUEST_MAX_S
     finished = sum(age_s < elapsed_s for age_s in own.finished_s)
     if own.unanswered and not finished:
         return elapsed_s >= _FIRST_REQUEST_MAX_S
@@ -120,27 +120,34 @@ class TrialRunner:
         return self._actors[replica.id]
 
     async def _pass_checks(self, replica: Replica, deployment: Deployment, length_s: float) -> None:
-        """Returns when the replica has passed all health checks for a time.
+        """Returns when the replica has passed all health checks for a time, or a later check after a failed one.
 
-        These checks only hold the update. The periodic checks decide whether the replica is replaced.
+        These checks only hold the update. A correct check may fail if it is called this often, so the first failure
+        slows them down. The periodic checks decide whether the replica is replaced.
         """
-        timeout_s = deployment.spec.config.health_check_timeout_s
+        config = deployment.spec.config
         due = replica.changed_at + length_s
-        while replica.checks_health:
+        is_last = False
+        while replica.checks_health and not (is_last or replica.failed_check):
             await asyncio.sleep(max(0, min(_CHECK_EVERY_S, due - time.monotonic())))
             is_last = time.monotonic() >= due
-            try:
-                async with asyncio.timeout(timeout_s):
-                    await self._actor(replica).check_health.remote(0)
-            except (RayTaskError, TimeoutError) as e:
-                replica.note_check(describe(e) or f"check_health took more than {timeout_s:g} s", e)
-                self._changed()
-                await asyncio.sleep(_RECHECK_EVERY_S)
-                due = time.monotonic() + length_s
-            else:
-                if is_last:
-                    replica.note_check("")
-                    return
+            await self._check(replica, config.health_check_timeout_s)
+        checked_at = time.monotonic()
+        while replica.failed_check:
+            await asyncio.sleep(_POLL_S)
+            if _RECHECK_S < min(time.monotonic() - checked_at, config.health_check_period_s):
+                await self._check(replica, config.health_check_timeout_s)
+                checked_at = time.monotonic()
+
+    async def _check(self, replica: Replica, timeout_s: float) -> None:
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self._actor(replica).check_health.remote(0)
+        except (RayTaskError, TimeoutError) as e:
+            replica.note_check(describe(e) or f"check_health took more than {timeout_s:g} s", e)
+            self._changed()
+        else:
+            replica.note_check("")
 
     async def _serve(self, replica: Replica, deployment: Deployment) -> None:
         """Returns when `has_served` is true."""

@@ -137,7 +137,7 @@ def test_a_first_deployment_that_crashes_on_its_waiting_requests_is_refused(url)
 
 @pytest.mark.long
 def test_an_update_waits_and_says_why_until_a_failed_health_check_passes_again(url, tmp_path):
-    @serve.deployment(name="Model", num_replicas=3, health_check_period_s=3600, ray_actor_options={"num_cpus": 0.1})
+    @serve.deployment(name="Model", num_replicas=3, health_check_period_s=8, ray_actor_options={"num_cpus": 0.1})
     class Warming:
         checks = 0
 
@@ -226,3 +226,17 @@ def test_a_good_update_survives_one_killed_replica(url, tmp_path):
         serve.run(Unlucky.bind())
     assert (tmp_path / "killed").exists()
     assert (application().status, application().deployments["Model"].message) == ("RUNNING", "")
+
+
+@pytest.mark.long
+def test_a_check_that_fails_only_if_it_is_called_too_often_does_not_fail_the_trial(url):
+    @serve.deployment(health_check_period_s=2)
+    class Model:
+        checked_at = 0
+
+        def check_health(self):
+            before, self.checked_at = self.checked_at, time.time()
+            assert self.checked_at - before > 0.9, "no progress since the last check"
+
+    serve.run(Model.bind(), route_prefix=None)
+    assert serve.status().applications["default"].status == "RUNNING"

@@ -101,7 +101,8 @@ def test_an_update_ends_and_a_bad_one_leaves_the_old_replicas(change):
         pytest.param(Activity(0, (0.2,) * 5), True, 0.1, False, id="five before the change"),
         pytest.param(Activity(1), False, 4, False, id="a slow request"),
         pytest.param(Activity(1), False, 5, True, id="a request that is too slow to wait for"),
-        pytest.param(None, False, 1000, False, id="a blocked event loop"),
+        pytest.param(None, False, 4, False, id="a blocked event loop"),
+        pytest.param(None, False, 5, True, id="an event loop that stays blocked"),
     ],
 )
 def test_a_trial_waits_for_requests_only_while_there_are_some(own, others_busy, elapsed_s, expected):

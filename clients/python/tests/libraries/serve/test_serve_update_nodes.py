@@ -31,7 +31,7 @@ def member(binary):
 def doomed(directory, waits_in):
     """Returns an application whose replicas write their process ids, and are not ready before the file "go" exists."""
 
-    @serve.deployment(num_replicas=4, health_check_period_s=0.1, health_check_timeout_s=0.3)
+    @serve.deployment(num_replicas=4, health_check_period_s=120, health_check_timeout_s=0.3)
     class Model:
         def __init__(self):
             self.checks = 0
@@ -42,8 +42,8 @@ def doomed(directory, waits_in):
 
         def check_health(self):
             self.checks += 1
-            # Every third check fails, which holds the update and does not replace the replica.
-            assert not self.is_first or self.checks % 3 or waits_in == "constructor"
+            # A failed check of the trial holds the update until the next periodic check.
+            assert not self.is_first or self.checks == 1 or waits_in == "constructor"
 
     return Model.bind()
 
