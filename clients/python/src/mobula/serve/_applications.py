@@ -196,7 +196,9 @@ def identify(options: tuple[DeploymentSpec, ReplicaRank, int] | None) -> object:
 
 
 def _is_settled(state: State, deployment: Deployment, nodes: Mapping[str, Node]) -> bool:
-    replicas = state.replicas_of(deployment.spec.key)
+    # A replica may take the whole time of a drain to stop.
+    leaving = {node.id for node in nodes.values() if node.draining}
+    replicas = [r for r in state.replicas_of(deployment.spec.key) if r.phase != Phase.STOPPING or r.node not in leaving]
     running = len(replicas) == deployment.target and all(
         r.phase == Phase.RUNNING and is_current(r, deployment, nodes) and not _trial.is_held(r, deployment)
         for r in replicas

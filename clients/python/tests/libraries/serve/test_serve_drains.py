@@ -142,6 +142,11 @@ def test_a_stream_and_a_websocket_outlast_the_port_and_the_default_timeout_of_th
             drain = thread.submit(first.must, "drain", leaving.id, "--timeout", "10m")
             eventually(lambda: not is_listening(url))
             assert serve.status().proxies[leaving.id] == "DRAINING"
+            eventually(lambda: serve.status().applications["default"].deployments["Counter"].status == "HEALTHY")
+            (group.directory / "serve.yaml").write_text(
+                (group.directory / "serve.yaml").read_text().replace('"num_replicas": 2', '"num_replicas": 1')
+            )
+            first.must("serve", "deploy", "serve.yaml", cwd=group.directory)  # It does not wait for the drain.
             assert stream.text == counted(300)
             client.send("still there")
             assert client.recv(60) == "still there"
