@@ -107,7 +107,7 @@ _SETTINGS = (
     "RAY_DEBUG_POST_MORTEM", "MOBULA_SERVE_SOCKETS", "RAY_SERVE_USER_HEALTH_CHECK_PROBE_INTERVAL_S",
     "RAY_SERVE_USER_HEALTH_CHECK_PROBE_TIMEOUT_S", "RAY_SERVE_USER_HEALTH_CHECK_PROBE_MAX_FAIL",
     "RAY_SERVE_SESSION_ID_HEADER_KEY", "RAY_CGRAPH_get_timeout", "RAY_kill_child_processes_on_worker_exit",
-    "RAY_process_group_cleanup_enabled",
+    "RAY_process_group_cleanup_enabled", "RAY_SERVE_PROXY_PREFER_LOCAL_NODE_ROUTING",
     "MOBULA_SUBMISSION_UID", "MOBULA_SUBMISSION_ATTEMPT",
 )  # fmt: skip
 """The variables that the workers of every driver get."""

@@ -42,7 +42,7 @@ def service(binary):
                 return place
 
         url = serve.start(http_options={"port": 0}).root_url
-        yield types.SimpleNamespace(url=url, handle=serve.run(Where.bind()), events=events)
+        yield types.SimpleNamespace(address=cluster.address, url=url, handle=serve.run(Where.bind()), events=events)
     finally:
         mobula.shutdown()
         cluster.shutdown()
@@ -125,3 +125,16 @@ def test_no_node_is_preferred_while_an_update_tries_its_replicas(service):
             events.set.remote("the update may go on")
     update.result()
     eventually(lambda: answering_nodes() == (1, 1))
+
+
+@pytest.mark.long
+def test_the_program_that_starts_serve_can_turn_the_preference_off(service):
+    serve.shutdown()  # This is the last test of the module.
+    mobula.shutdown()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("RAY_SERVE_PROXY_PREFER_LOCAL_NODE_ROUTING", "0")
+        mobula.init(service.address)
+        url = serve.start(http_options={"port": 0}).root_url
+    where = serve.deployment(lambda: mobula.get_runtime_context().get_node_id(), name="where", num_replicas=2)
+    serve.run(where.bind())
+    eventually(lambda: sorted(collections.Counter(requests.get(url).text for _ in range(10)).values()) == [5, 5])
