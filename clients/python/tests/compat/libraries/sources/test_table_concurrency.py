@@ -214,14 +214,17 @@ def test_appends_that_commit_at_the_same_instant_all_succeed(kind, tmp_path, mon
     assert plain(table.rows()) == plain(rows)
 
 
+COMMITS = {
+    Delta: (deltalake.DeltaTable, "create_write_transaction", deltalake.exceptions.CommitFailedError),
+    Iceberg: (Table, "_do_commit", CommitFailedException),
+    Lance: (lance.LanceDataset, "commit", CommitConflictError),
+}
+
+
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_commit_that_succeeds_but_reports_a_conflict_is_not_repeated(kind, tmp_path, monkeypatch):
     table = filled(kind(tmp_path), numbers(100))
-    owner, name, error = {
-        Delta: (deltalake.DeltaTable, "create_write_transaction", deltalake.exceptions.CommitFailedError),
-        Iceberg: (Table, "_do_commit", CommitFailedException),
-        Lance: (lance.LanceDataset, "commit", CommitConflictError),
-    }[kind]
+    owner, name, error = COMMITS[kind]
     commit = getattr(owner, name)
 
     def commit_and_fail(*arguments, **options):
@@ -253,6 +256,104 @@ def test_an_overwrite_knows_which_version_its_rows_come_from(kind, derivation, t
     other.write(rows, mode="overwrite")
     table.write(rows)
     assert (ids(table.rows()), ids(other.rows())) == ([1, 1, 2], [1])
+
+
+def shifted(rows, by):
+    return rows.with_column("id", col("id") + by)
+
+
+def assert_refused(table, rows, **options):
+    before = plain(table.rows()), table.version()
+    with pytest.raises(Exception, match=r"conflict.*was read"):
+        table.write(rows, mode="overwrite", **options)
+    assert (plain(table.rows()), table.version()) == before
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("derivation", DERIVATIONS)
+def test_one_read_can_overwrite_its_table_many_times(kind, derivation, tmp_path):
+    table = filled(kind(tmp_path), numbers(1, 2))
+    read = table.read()
+    rows = DERIVATIONS[derivation](read)
+    table.write(shifted(rows, 10).with_column("new", col("id")), mode="overwrite")
+    assert ids(table.rows()) == [11, 12]
+    table.write(rows.filter(col("id") > 9), mode="overwrite")
+    assert table.rows() == []
+    table.write(shifted(read, 20), mode="overwrite")
+    assert plain(table.rows()) == plain([{"id": 21}, {"id": 22}])
+
+
+OTHER_WRITES = {
+    "another program's append": lambda table, rows: table.append(numbers(5)),
+    "another program's delete": lambda table, rows: table.delete("id = 11"),
+    "an append from the read": lambda table, rows: table.write(rows),
+    "an overwrite from another read": lambda table, rows: table.write(shifted(table.read(), 1), mode="overwrite"),
+    "an overwrite from no read": lambda table, rows: table.write(data.range(1), mode="overwrite"),
+}
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("other", OTHER_WRITES)
+def test_a_second_overwrite_from_one_read_undoes_no_other_write(kind, other, tmp_path):
+    table = filled(kind(tmp_path), numbers(1, 2))
+    rows = table.read()
+    table.write(shifted(rows, 10), mode="overwrite")
+    OTHER_WRITES[other](table, rows)
+    assert_refused(table, rows)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_two_reads_of_one_version_cannot_both_overwrite_it(kind, tmp_path):
+    table = filled(kind(tmp_path), numbers(1))
+    first, second = table.read(), table.read()
+    table.write(shifted(first, 10), mode="overwrite")
+    assert_refused(table, second)
+    assert_refused(table, first.union(second))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("is_lost", [False, True])
+@pytest.mark.parametrize("appends", [False, True])
+def test_a_second_overwrite_replaces_only_the_commit_of_the_first(kind, is_lost, appends, tmp_path, monkeypatch):
+    table = filled(kind(tmp_path), numbers(1))
+    rows = table.read()
+    owner, name, error = COMMITS[kind]
+    commit = getattr(owner, name)
+
+    def commit_once(*arguments, **options):
+        monkeypatch.undo()
+        result = commit(*arguments, **options)
+        if appends:
+            table.append(numbers(5))
+        if is_lost:
+            raise error("the answer was lost")
+        return result
+
+    monkeypatch.setattr(owner, name, commit_once)
+    table.write(shifted(rows, 10), mode="overwrite")
+    if appends:
+        assert_refused(table, rows)
+    else:
+        table.write(shifted(rows, 20), mode="overwrite")
+    assert ids(table.rows()) == ([5, 11] if appends else [21])
+
+
+def test_a_part_of_iceberg_can_be_overwritten_again_from_one_read(tmp_path):
+    table = filled(Iceberg(tmp_path), arrow(*FIRST))
+    rows, shop = table.read(), col("shop") == 0
+    for by in 10, 20:
+        table.write(shifted(rows.filter(shop), by), mode="overwrite", overwrite_filter=shop)
+    table.append(arrow(OTHER))
+    table.write(shifted(rows.filter(shop), 30), mode="overwrite", overwrite_filter=shop)
+    assert ids(table.rows()) == [1, 3, 32, 34, 50]
+    assert_refused(table, rows)
+
+
+def test_an_overwrite_does_not_undo_an_upsert_from_the_same_read(tmp_path):
+    table = filled(Iceberg(tmp_path), numbers(1))
+    rows = table.read()
+    table.write(shifted(rows, 10), **UPSERT)
+    assert_refused(table, rows)
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -23,7 +23,7 @@ from mobula.data._io.table_formats.delta_files import DeltaFolder
 from mobula.data._io.table_formats.delta_parquet import FileWriter, WrittenFile, partition_value
 from mobula.data._io.table_formats.delta_versions import DeltaState
 from mobula.data._io.table_formats.sink import Writer
-from mobula.data._io.table_formats.versions import READ_AGAIN, TableRead, attempts, deleted_file, states_read
+from mobula.data._io.table_formats.versions import READ_AGAIN, TableRead, attempts, deleted_file, reads_of
 from mobula.data._lazy import pa, pc
 
 _PLAIN_FEATURES = frozenset({"appendOnly", "invariants", "timestampNtz", "deletionVectors"})
@@ -59,20 +59,30 @@ class DeltaTransaction:
         self._first: Any = folder.latest()
         self._given = pa.schema([])
         self._writer = FileWriter(folder, self._given, self._partition_by(self._first), "")
+        self._reads = reads_of(reads, delta_versions.place(folder)) if mode == SaveMode.OVERWRITE else []
         if self._first is None:
             return
-        if mode == SaveMode.OVERWRITE:
-            self._check_reads(states_read(reads, delta_versions.place(folder)))
+        for read in self._reads:
+            self._check_read(read)
         if not _takes_files(self._first) or mode == SaveMode.OVERWRITE:
             self._check_writable(self._first, _schema_of(self._first))
 
-    def _check_reads(self, states: Sequence[DeltaState]) -> None:
+    def _check_read(self, read: TableRead) -> None:
         now = DeltaState.of(self._first)
-        for then in states:
-            # A program may drop the table that it has read, and create an empty one.
-            is_new = then.table_id != now.table_id and not self._first.file_uris()
-            if not is_new and not delta_versions.is_unchanged(self._folder, then, now):
-                raise self._conflict(f"has changed since its version {then.version} was read")
+        # A program may drop the table that it has read, and create an empty one.
+        if read.state.table_id != now.table_id and not self._first.file_uris():
+            return
+        if not any(delta_versions.is_unchanged(self._folder, then, now) for then in read.known_states()):
+            raise self._conflict(f"has changed since its version {read.state.version} was read")
+
+    def _record_overwrite(self, version: int) -> None:
+        """Allows a later overwrite from the same reads to replace the version that this one has committed."""
+        from deltalake.exceptions import DeltaError
+
+        with contextlib.suppress(DeltaError, OSError):  # The write has succeeded, so it must not report an error.
+            state = DeltaState.of(self._folder.table(version))
+            for read in self._reads:
+                read.overwritten["main"] = state
 
     def _conflict(self, what: str) -> Exception:
         from deltalake.exceptions import CommitFailedError
@@ -163,8 +173,11 @@ class DeltaTransaction:
                     return
                 self._check_concurrent_changes(table)
                 fits = self._fits(table, files)
+                version = table.version() + 1 if table else 0
                 if self._attempt(table, files, fits, is_last):
                     is_copied = not fits
+                    if self._reads:
+                        self._record_overwrite(version)
                     return
         finally:
             for file in files if is_copied else ():

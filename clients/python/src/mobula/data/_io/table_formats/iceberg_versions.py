@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import Any, NamedTuple
 
-from mobula.data._io.table_formats.versions import READ_AGAIN, TableRead, place_of, states_read
+from mobula.data._io.table_formats.versions import READ_AGAIN, TableRead, place_of, reads_of
 
 
 class IcebergState(NamedTuple):
@@ -37,13 +37,30 @@ def read_of(scan: Any) -> TableRead:
     return TableRead(_place(metadata), _Read(state, _columns(metadata)), frozenset(branches))
 
 
-def bases(metadata: Any, branch: str, reads: Iterable[TableRead]) -> list[IcebergState]:
-    """Returns the snapshots that a write has seen: the one at its beginning, and those from which its rows come."""
+def bases(metadata: Any, branch: str, reads: Iterable[TableRead]) -> list[tuple[IcebergState, ...]]:
+    """Returns the snapshots that a write has seen: the one at its beginning, and those that each of its reads knows.
+
+    The rows that the write removes must be those of one snapshot in each tuple.
+    """
     now = IcebergState.of(metadata, branch)
-    read = [each.snapshot for each in states_read(reads, _place(metadata), branch)]
+    read = [_known_snapshots(each, branch) for each in reads_of(reads, _place(metadata), branch)]
     if now.snapshot_id is None:  # A program may drop the table that it has read, and create an empty one.
-        read = [each for each in read if each.table_uuid == now.table_uuid]
-    return list(dict.fromkeys([now, *read]))
+        read = [each for each in read if each[0].table_uuid == now.table_uuid]
+    return list(dict.fromkeys([(now,), *read]))
+
+
+def _known_snapshots(read: TableRead, branch: str) -> tuple[IcebergState, ...]:
+    return tuple(each.snapshot for each in read.known_states(branch))
+
+
+def record_overwrite(metadata: Any, branch: str, reads: Iterable[TableRead], snapshot_id: int) -> None:
+    """Allows a later write from the same reads to replace a snapshot. ``metadata`` is from just before its commit."""
+    parent = IcebergState.of(metadata, branch)
+    for read in reads_of(reads, _place(metadata), branch):
+        # An overwrite with a filter keeps the other rows, among which may be some that the read has not seen.
+        known = _known_snapshots(read, branch)
+        if parent.snapshot_id is None or any(is_unchanged(metadata, then, parent) for then in known):
+            read.overwritten[branch] = read.state._replace(snapshot=IcebergState(parent.table_uuid, snapshot_id))
 
 
 def _columns(metadata: Any) -> tuple[tuple[int, str], ...]:
@@ -53,9 +70,10 @@ def _columns(metadata: Any) -> tuple[tuple[int, str], ...]:
 def outdated_names(metadata: Any, branch: str, reads: Iterable[TableRead]) -> set[str]:
     """Returns the names of columns that were dropped or renamed after a read, unless a new column has that name."""
     now = {name: field_id for field_id, name in _columns(metadata)}
+    states = [each.state for each in reads_of(reads, _place(metadata), branch)]
     return {
         name
-        for each in states_read(reads, _place(metadata), branch)
+        for each in states
         if each.snapshot.table_uuid == str(metadata.table_uuid)
         for field_id, name in each.columns
         if name not in now or (now[name] != field_id and now[name] in dict(each.columns))

@@ -68,6 +68,7 @@ class IcebergTransaction:
         self._change = change
         self._run = run
         self._first = table.metadata
+        self._reads = reads
         self._bases = iceberg_versions.bases(table.metadata, change.branch, reads)
         self._outdated = iceberg_versions.outdated_names(table.metadata, change.branch, reads)
         self._writer = FileWriter(without_history(table.metadata), table.io)
@@ -120,19 +121,22 @@ class IcebergTransaction:
                 raise deleted_file(redact(file.file_path))
         removal = iceberg_files.removal_of_keys(written) if change.keys else change.removal
         given = {name for each in written for name in each.names}
-        snapshot_id = None
+        snapshot_id = before = None
         for is_last in attempts():
             self._table.refresh()  # It raises ValueError if the table was dropped and created again.
             if snapshot_id is not None and self._table.snapshot_by_id(snapshot_id) is not None:
-                return  # A catalog may report a conflict for a commit that has succeeded, if it repeats a request.
+                break  # A catalog may report a conflict for a commit that has succeeded, if it repeats a request.
+            before = self._table.metadata
             transaction, snapshot_id = self._prepare(files, removal, given)
             try:
                 if snapshot_id is not None:
                     self._send(transaction)
-                return
+                break
             except CommitFailedException:
                 if is_last:
                     raise
+        if change.mode == SaveMode.OVERWRITE and snapshot_id is not None:
+            iceberg_versions.record_overwrite(before, change.branch, self._reads, snapshot_id)
 
     def _exists(self, file: Any) -> bool:
         return bool(self._table.io.new_input(file.file_path).exists())
@@ -209,11 +213,11 @@ class IcebergTransaction:
             fields = {(each.field_id, each.name) for each in metadata.schema().fields}
             if any((each.field_id, each.name) not in fields for each in self._first.schema().fields):
                 raise conflict(self._table, "has lost or renamed a column during the write")
-        for then in self._bases:
-            if not iceberg_versions.is_unchanged(metadata, then, now) and (
-                removal is None or not self._has_same_rows(then, now, removal)
+        for known in self._bases:
+            if not any(iceberg_versions.is_unchanged(metadata, then, now) for then in known) and (
+                removal is None or not any(self._has_same_rows(then, now, removal) for then in known)
             ):
-                when = "during the write" if then is self._bases[0] else "since it was read"
+                when = "during the write" if known is self._bases[0] else "since it was read"
                 raise conflict(self._table, f"has changed {when}")
 
     def _has_same_rows(self, then: IcebergState, now: IcebergState, removal: Removal) -> bool:

@@ -6,6 +6,7 @@ fit its schema, tasks write them again.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -25,7 +26,7 @@ from mobula.data._io.table_formats.versions import (
     attempts,
     deleted_file,
     place_of,
-    states_read,
+    reads_of,
 )
 from mobula.data._lazy import pa
 
@@ -58,6 +59,8 @@ class LanceTransaction:
         self._options = options
         self._run = run
         self._blobs = {name for each in reads for name in each.blobs}
+        place = place_of("lance", uri, options["storage_options"])
+        self._reads = [] if mode == SaveMode.APPEND else reads_of(reads, place)
         self._first = first = self._latest()
         self._writer = _FragmentWriter(uri, pa.schema([]), False, options)
         if first is None:
@@ -68,9 +71,9 @@ class LanceTransaction:
             self._check_append(first)
         # A program may delete the dataset that it has read, and create an empty one.
         elif first.version > 1 or first.count_rows():
-            for then in states_read(reads, place_of("lance", uri, options["storage_options"])):
-                if not lance_versions.is_unchanged(then, first):
-                    raise self._conflict(f"has changed since its version {then.version} was read")
+            for read in self._reads:
+                if not any(lance_versions.is_unchanged(then, first) for then in read.known_states()):
+                    raise self._conflict(f"has changed since its version {read.state.version} was read")
 
     def _latest(self) -> Any:
         """Returns the dataset, or None if there is none."""
@@ -135,7 +138,7 @@ class LanceTransaction:
                 return
             operation = self._operation(dataset, written)
             try:
-                lance.LanceDataset.commit(
+                latest = lance.LanceDataset.commit(
                     self._uri,
                     operation,
                     read_version=0 if dataset is None else dataset.version,
@@ -143,14 +146,23 @@ class LanceTransaction:
                     # A retry of an overwrite would delete the rows that another program has written in the meantime.
                     **({} if isinstance(operation, lance.LanceOperation.Append) else {"max_retries": 0}),
                 )
-                return
+                break
             except OSError:
                 if (latest := self._latest()) is None:
                     raise
                 if set(_paths(operation.fragments)) & set(_paths(each.metadata for each in latest.get_fragments())):
-                    return  # The commit has succeeded in spite of the error.
+                    break  # The commit has succeeded in spite of the error.
                 if is_last or (dataset is not None and latest.version == dataset.version):
                     raise
+        if self._reads:
+            self._record_overwrite(latest, 1 if dataset is None else dataset.version + 1)
+
+    def _record_overwrite(self, dataset: Any, version: int) -> None:
+        """Allows a later overwrite from the same reads to replace the version that this one has committed."""
+        with contextlib.suppress(OSError, ValueError):  # The write has succeeded, so it must not report an error.
+            state = LanceState.of(dataset.checkout_version(version))
+            for read in self._reads:
+                read.overwritten["main"] = state
 
     def _operation(self, dataset: Any, written: Sequence[Written]) -> Any:
         """Returns the change to a version of the dataset. Raises an error if another change is in conflict with it."""

@@ -6,7 +6,8 @@ import os
 import random
 import time
 from collections.abc import Hashable, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple
+from dataclasses import dataclass, field
+from typing import Any
 from urllib.parse import unquote
 
 COMMIT_ATTEMPTS = 20  # limits.md: dataCommitAttempts
@@ -18,8 +19,9 @@ READ_AGAIN = (
 )
 
 
-class TableRead(NamedTuple):
-    """A version of a table that a reader has found.
+@dataclass(frozen=True, slots=True, eq=False)
+class TableRead:
+    """A version of a table that one call of a reader has found. All datasets that come from that call share the object.
 
     Attributes:
         place: the result of `place_of` for the table.
@@ -27,12 +29,19 @@ class TableRead(NamedTuple):
         branches: the branches whose latest version this was. There are none if the program has asked for an earlier
             version, and so knows that the table has changed since.
         blobs: the columns that Lance stores as blobs.
+        overwritten: for each branch, the state that the last overwrite from this read has made. It is set only if no
+            other write has changed the rows between the read and that overwrite.
     """
 
     place: Hashable
     state: Any
     branches: frozenset[str]
     blobs: frozenset[str] = frozenset()
+    overwritten: dict[str, Any] = field(default_factory=dict)
+
+    def known_states(self, branch: str = "main") -> list[Any]:
+        """Returns the states that rows from this read may replace without undoing another write, the latest first."""
+        return [self.overwritten[branch], self.state] if branch in self.overwritten else [self.state]
 
 
 def main_if(is_latest: bool) -> frozenset[str]:
@@ -50,9 +59,9 @@ def place_of(kind: str, uri: str, storage_options: Mapping[str, str] | None = No
     return kind, scheme.replace("s3a", "s3"), path.rstrip("/"), frozenset(servers)
 
 
-def states_read(reads: Iterable[TableRead], place: Hashable, branch: str = "main") -> list[Any]:
-    """Returns the states of one table that a plan has taken for the latest."""
-    return [each.state for each in reads if each.place == place and branch in each.branches]
+def reads_of(reads: Iterable[TableRead], place: Hashable, branch: str = "main") -> list[TableRead]:
+    """Returns the reads in which a plan has taken a version of one table for the latest."""
+    return [each for each in reads if each.place == place and branch in each.branches]
 
 
 def attempts() -> Iterator[bool]:
