@@ -1,8 +1,13 @@
 """One table of each format, as its own library writes and reads it."""
 
+import base64
+import json
+import struct
+
 import deltalake
 import lance
 import pyarrow as pa
+import pyroaring
 from pyiceberg.catalog import load_catalog
 
 from mobula import data
@@ -24,6 +29,24 @@ class Delta:
 
     def delete(self, condition):
         self.open().delete(condition)
+
+    def add_deletion_vector(self, positions):
+        """Deletes rows of the file that the last commit has added."""
+        # deltalake reads deletion vectors but writes none, so this one follows the protocol of Delta Lake.
+        vector = struct.pack("<IQI", 1681511377, 1, 0) + pyroaring.BitMap(positions).serialize()
+        z85 = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
+        b85 = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz!#$%&()*+-;<=>?@^_`{|}~"
+        inline = base64.b85encode(vector, pad=True).translate(bytes.maketrans(b85, z85)).decode()
+        log = self.path / "_delta_log" / f"{self.version():020}.json"
+        actions = [json.loads(line) for line in log.read_text().splitlines()]
+        (added,) = [action["add"] for action in actions if "add" in action]
+        added["deletionVector"] = {
+            "storageType": "i",
+            "pathOrInlineDv": inline,
+            "sizeInBytes": len(vector),
+            "cardinality": len(positions),
+        }
+        log.write_text("\n".join(map(json.dumps, actions)))
 
     def rows(self):
         return pa.RecordBatchReader.from_stream(self.open().scan()).read_all().to_pylist()

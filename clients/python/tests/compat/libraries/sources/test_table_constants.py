@@ -43,6 +43,11 @@ OPERATORS = [operator.eq, operator.ne, operator.lt, operator.le, operator.gt, op
 ONLY_IN_LANCE = "uint8", "uint64", "zoned"
 
 
+class MappedDelta(Delta):
+    def create(self, schema):
+        super().create(schema, configuration={"delta.columnMapping.mode": "name"})
+
+
 def ids_where(source, expression):
     rows = pa.concat_tables(blocks_of(source))
     return sorted(rows.filter(expression.evaluate(rows))["id"].to_pylist())
@@ -52,7 +57,7 @@ def ids_where(source, expression):
     ("kind", "name"),
     [
         (kind, name)
-        for kind in (Delta, Iceberg, Lance)
+        for kind in (Delta, MappedDelta, Iceberg, Lance)
         for name in COLUMNS
         if kind is Lance or name not in ONLY_IN_LANCE
     ],

@@ -87,7 +87,7 @@ def matching(source, condition):
 
 
 def delta_with_mapped_columns(table, schema):
-    table.create(schema, ["part", "flag", "day"], configuration={"delta.columnMapping.mode": "name"})
+    table.create(schema, ["part"], configuration={"delta.columnMapping.mode": "name"})
 
 
 def iceberg_with_transforms(table, schema):

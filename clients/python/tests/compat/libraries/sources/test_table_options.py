@@ -1,9 +1,6 @@
 """The arguments and features that only one table format has."""
 
-import base64
 import datetime
-import json
-import struct
 from decimal import Decimal
 
 import deltalake
@@ -11,7 +8,6 @@ import lance
 import pyarrow as pa
 import pyarrow.fs
 import pyarrow.parquet as pq
-import pyroaring
 import pytest
 from pyiceberg import manifest, transforms
 from pyiceberg.table.update.snapshot import _FastAppendFiles
@@ -64,23 +60,10 @@ def test_delta_leaves_out_the_rows_of_a_deletion_vector(tmp_path):
     table = Delta(tmp_path)
     table.create(numbers().schema, configuration={"delta.enableDeletionVectors": "true"})
     table.append(numbers(*range(6)))
-    # deltalake reads deletion vectors but writes none, so this one follows the protocol of Delta Lake.
-    vector = struct.pack("<IQI", 1681511377, 1, 0) + pyroaring.BitMap([1, 4]).serialize()
-    z85 = b"0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
-    b85 = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz!#$%&()*+-;<=>?@^_`{|}~"
-    inline = base64.b85encode(vector, pad=True).translate(bytes.maketrans(b85, z85)).decode()
-    log = table.path / "_delta_log" / f"{1:020}.json"
-    actions = [json.loads(line) for line in log.read_text().splitlines()]
-    (added,) = [action["add"] for action in actions if "add" in action]
-    added["deletionVector"] = {
-        "storageType": "i",
-        "pathOrInlineDv": inline,
-        "sizeInBytes": len(vector),
-        "cardinality": 2,
-    }
-    log.write_text("\n".join(map(json.dumps, actions)))
+    table.add_deletion_vector([1, 4])
     assert (ids(table.read().take_all()), table.read().count()) == ([0, 2, 3, 5], 4)
     assert ids(table.read().filter(expr=col("id") > 2).take_all()) == [3, 5]
+    assert [table.read().filter(col("id") == number).count() for number in range(6)] == [1, 0, 1, 1, 0, 1]
     with pytest.raises(ValueError, match="deletion vectors"):
         table.read(include_paths=True)
     table.write(data.from_items([{"id": 9}]))

@@ -165,7 +165,8 @@ class DeltaScanSource(TableSource):
     repeatable = False
 
     def __init__(self, folder: DeltaFolder, table: Any, columns: Sequence[str] | None) -> None:
-        super().__init__(pa.schema(table.schema().to_arrow()), columns)
+        self._stored = pa.schema(table.schema().to_arrow())
+        super().__init__(self._stored, columns)
         self._folder = folder
         self._table = table
         self._version = table.version()
@@ -176,11 +177,20 @@ class DeltaScanSource(TableSource):
         if self._condition is not None:
             if not self._table.file_uris(file_pruning_predicate=to_sql(self._condition, '"')):
                 return []
-            # The engine cannot be given a list of files. A condition on partition columns selects whole files.
-            partition_columns = self._table.metadata().partition_columns
-            of_files = restricted(self._condition, lambda each: each.column in partition_columns)
-            predicate = None if of_files is None else to_sql(of_files, '"')
+            passed = restricted(self._condition, self._can_select_rows)
+            predicate = None if passed is None else to_sql(passed, '"')
         return [Piece(partial(_scan, self._folder, self._version, self._schema.names, predicate), None, self._size)]
+
+    def _can_select_rows(self, comparison: Comparison) -> bool:
+        """Reports whether the engine may apply a portable comparison.
+
+        The engine gives NaN a place among the numbers, so a NaN in a file's statistics could hide the other rows.
+        """
+        return (
+            comparison.value is None
+            or not pa.types.is_floating(self._stored.field(comparison.column).type)
+            or comparison.column in self._table.metadata().partition_columns
+        )
 
     def paths(self) -> list[str]:
         return [redact(self._folder.uri)]

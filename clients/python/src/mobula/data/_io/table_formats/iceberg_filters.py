@@ -1,4 +1,4 @@
-"""Filters on Iceberg tables. PyIceberg uses them only to skip files.
+"""Filters on Iceberg tables. PyIceberg uses them to skip files, and to drop rows where its rules are ours.
 
 Its scans apply a filter to each file as that file is stored. They miss partition values that the file lacks, unless the
 column is also read. They compare nulls in such a column by other rules, and round constants to the file's older types.
@@ -7,6 +7,7 @@ column is also read. They compare nulls in such a column by other rules, and rou
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
@@ -15,7 +16,7 @@ from mobula.data._blocks.columns import Array
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.conditions import AllOf, Comparison, Condition
 from mobula.data._io.table_formats.iceberg_schemas import arrow_schema, is_stable
-from mobula.data._lazy import np
+from mobula.data._lazy import np, pa
 
 _PREDICATES = {
     "==": "EqualTo",
@@ -55,6 +56,56 @@ def planned_files(scan: Any, predicate: Any) -> list[Any]:
     return list(scan.update(row_filter=AlwaysTrue()).plan_files())
 
 
+def for_file(predicate: Any, metadata: Any, io: Any, file: Any) -> Any:
+    """Returns the part of a predicate for skipping files that PyIceberg may also apply to the rows of one data file."""
+    import pyarrow.parquet as pq
+    from pyiceberg.expressions import AlwaysTrue
+    from pyiceberg.io.pyarrow import pyarrow_to_schema
+    from pyiceberg.manifest import FileFormat
+
+    if predicate in (None, AlwaysTrue()) or file.file_format != FileFormat.PARQUET:
+        return AlwaysTrue()
+    with io.new_input(file.file_path).open() as stream:
+        stored = pq.read_schema(stream)
+    with_ids = pyarrow_to_schema(
+        stored, metadata.name_mapping(), downcast_ns_timestamp_to_us=True, format_version=metadata.format_version
+    )
+    # PyIceberg takes a dot in a name for a path.
+    types = {field.field_id: stored.field(field.name).type for field in with_ids.fields if "." not in field.name}
+    table = metadata.schema()
+    names = {
+        field.name
+        for field, wanted in zip(table.fields, arrow_schema(table).types, strict=True)
+        if field.field_id in types and "." not in field.name and _compares_alike(types[field.field_id], wanted)
+    }
+    return _on_columns(predicate, names)
+
+
+def _compares_alike(stored: pa.DataType, wanted: pa.DataType) -> bool:
+    """Reports whether a column is stored in the table's type, to which PyIceberg converts constants without a loss."""
+    texts = pa.string(), pa.large_string()
+    others = (
+        pa.int32(),
+        pa.int64(),
+        pa.float64(),
+        pa.bool_(),
+        pa.date32(),
+        pa.timestamp("us"),
+        pa.timestamp("us", "UTC"),
+    )
+    return (stored in texts and wanted in texts) or (stored == wanted and stored in others)
+
+
+def _on_columns(predicate: Any, names: Collection[str]) -> Any:
+    """Returns an expression on some columns that is true wherever a predicate without negations is true."""
+    from pyiceberg import expressions
+
+    if isinstance(predicate, expressions.And | expressions.Or):
+        return type(predicate)(_on_columns(predicate.left, names), _on_columns(predicate.right, names))
+    is_usable = isinstance(predicate, expressions.UnboundPredicate) and predicate.term.name in names
+    return predicate if is_usable else expressions.AlwaysTrue()
+
+
 @dataclass(frozen=True, slots=True)
 class RowFilter:
     """The ``row_filter`` of a reader, which has PyIceberg's meaning for the values that the reader gives.
@@ -62,7 +113,7 @@ class RowFilter:
     Attributes:
         bound: the expression, which refers to its fields by their ids.
         projection: the columns of those fields, with names that cannot be taken for paths.
-        skipping: an expression by which files can be skipped.
+        skipping: an expression that is true for each row that the filter keeps, by which files can be skipped.
     """
 
     bound: Any

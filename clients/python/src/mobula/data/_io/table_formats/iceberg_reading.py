@@ -9,7 +9,7 @@ from typing import Any
 
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.conditions import Comparison
-from mobula.data._io.table_formats.iceberg_filters import RowFilter, planned_files, to_predicate
+from mobula.data._io.table_formats.iceberg_filters import RowFilter, for_file, planned_files, to_predicate
 from mobula.data._io.table_formats.iceberg_nulls import keep_null_collections
 from mobula.data._io.table_formats.iceberg_schemas import arrow_schema, is_stable
 from mobula.data._io.table_formats.iceberg_versions import read_of
@@ -27,13 +27,17 @@ def load_table(identifier: str, catalog_options: Mapping[str, Any] | None) -> An
 
 @dataclass(frozen=True, slots=True)
 class FileReader:
-    """Reads data files without their deleted rows. ``limit`` counts the rows that meet ``row_filter``."""
+    """Reads data files without their deleted rows. ``limit`` counts the rows that meet ``row_filter``.
+
+    It may leave out the rows that do not meet ``skipping``, which is the predicate by which the files were chosen.
+    """
 
     metadata: Any
     io: Any
     projection: Any
     row_filter: RowFilter | None = None
     limit: int | None = None
+    skipping: Any = None
 
     def __call__(self, tasks: Sequence[Any]) -> Iterator[Block]:
         left = self.limit
@@ -46,23 +50,23 @@ class FileReader:
                 yield block
 
     def _matching(self, task: Any, limit: int | None) -> Iterator[Block]:
+        scan = partial(self._scan, task, for_file(self.skipping, self.metadata, self.io, task.file))
         if self.row_filter is None:
-            yield from self._scan(task, self.projection, limit)
+            yield from scan(self.projection, limit)
             return
-        masks = list(map(self.row_filter.matches, self._scan(task, self.row_filter.projection, None)))
+        masks = list(map(self.row_filter.matches, scan(self.row_filter.projection, None)))
         if not any(mask.any() for mask in masks):
             return
         is_kept = np.concatenate(masks)
-        for block in self._scan(task, self.projection, None):
+        for block in scan(self.projection, None):
             yield block.filter(is_kept[: len(block)])
             is_kept = is_kept[len(block) :]
 
-    def _scan(self, task: Any, projection: Any, limit: int | None) -> Iterator[Block]:
-        from pyiceberg.expressions import AlwaysTrue
+    def _scan(self, task: Any, predicate: Any, projection: Any, limit: int | None) -> Iterator[Block]:
         from pyiceberg.io.pyarrow import ArrowScan
 
         keep_null_collections()
-        scan = ArrowScan(self.metadata, self.io, projection, AlwaysTrue(), limit=limit)
+        scan = ArrowScan(self.metadata, self.io, projection, predicate, limit=limit)
         for batch in scan.to_record_batches([task]):
             yield pa.Table.from_batches([batch])
 
@@ -91,15 +95,17 @@ class IcebergSource(TableSource):
         # The scan's limit must count the rows before the plan's filter, so a scan with a limit gets no filter.
         return self._scan.limit is None and is_stable(self._scan.table_metadata, self._projection, comparison.column)
 
+    def _skipping(self) -> Any:
+        """Returns an expression of PyIceberg that is true for each wanted row."""
+        predicate = to_predicate(self._condition)
+        return predicate if self._row_filter is None else predicate & self._row_filter.skipping
+
     def _planned(self) -> list[Any]:
         """Returns the files that may have wanted rows. All copies of the source share the cached results."""
         # Conditions may be equal and still differ: Python ignores the fold of a time in the hour that is repeated.
         key = repr(self._condition)
         if key not in self._tasks:
-            predicate = to_predicate(self._condition)
-            if self._row_filter is not None:
-                predicate &= self._row_filter.skipping
-            self._tasks[key] = planned_files(self._scan, predicate)
+            self._tasks[key] = planned_files(self._scan, self._skipping())
         return self._tasks[key]
 
     def _pieces(self) -> list[Piece]:
@@ -107,14 +113,16 @@ class IcebergSource(TableSource):
 
         scan = self._scan
         projection = Schema(*(field for field in self._projection.fields if field.name in self._schema.names))
-        read = FileReader(without_history(scan.table_metadata), scan.io, projection, self._row_filter, scan.limit)
+        metadata = without_history(scan.table_metadata)
+        read = FileReader(metadata, scan.io, projection, self._row_filter, scan.limit, self._skipping())
+        has_all_rows = self._row_filter is None and self._condition is None
         tasks = self._planned()
         if scan.limit is not None:
             return [Piece(partial(read, tasks), None, sum(task.file.file_size_in_bytes for task in tasks))]
         return [
             Piece(
                 partial(read, [task]),
-                task.file.record_count if self._row_filter is None and not task.delete_files else None,
+                task.file.record_count if has_all_rows and not task.delete_files else None,
                 task.file.file_size_in_bytes,
             )
             for task in tasks

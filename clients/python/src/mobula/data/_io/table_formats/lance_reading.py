@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -76,10 +76,13 @@ class LanceSource(TableSource):
                 continue
             # If a dataset has none of the wanted columns, its first column is read to get the number of rows.
             options["columns"] = [name for name in self._schema.names if name in schema.names] or schema.names[:1]
-            skipping = None if self._condition is None else to_sql(self._condition, "`")
+            if self._condition is not None:
+                passed = to_sql(self._condition, "`")
+                # The line break ends a comment in the program's own filter.
+                options["filter"] = f"({options['filter']}\n) AND {passed}" if "filter" in options else passed
             for each in fragments:
-                rows = None if "filter" in options or skipping else each.count_rows()
-                read = partial(_scan_unless_skipped, dataset, each.fragment_id, skipping, options)
+                rows = None if "filter" in options else each.count_rows()
+                read = partial(_scan, dataset, [each.fragment_id], options)
                 pieces.append(Piece(read, rows, sizes[each.fragment_id]))
         return pieces
 
@@ -88,15 +91,6 @@ class LanceSource(TableSource):
 
     def paths(self) -> list[str]:
         return [redact(dataset.uri) for dataset in self._datasets]
-
-
-def _scan_unless_skipped(
-    dataset: Any, fragment_id: int, skipping: str | None, options: Mapping[str, Any]
-) -> Iterable[Block]:
-    """Reads a fragment, unless none of its rows meets a condition in SQL. Only that condition's columns show this."""
-    if skipping is not None and not dataset.get_fragment(fragment_id).count_rows(skipping):
-        return []
-    return _scan(dataset, [fragment_id], options)
 
 
 def _scan(dataset: Any, fragment_ids: Sequence[int] | None, options: Mapping[str, Any]) -> Iterator[Block]:

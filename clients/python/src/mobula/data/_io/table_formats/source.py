@@ -34,7 +34,7 @@ class Piece(NamedTuple):
 class TableSource(Source):
     """One version of a table. A subclass defines `_pieces`, which reads the columns of ``_schema``.
 
-    It may leave out the files in which no row meets ``_condition``. The plan's own filter decides about each row.
+    It may leave out any rows that do not meet ``_condition``. The plan's own filter decides about each row.
     """
 
     reads: Sequence[TableRead] = ()
