@@ -123,7 +123,11 @@ func whyNotLeft(held []string) string {
 	if len(held) == 0 {
 		return "it reports no work, so it is shutting down, or it or one of its peers does not answer"
 	}
-	return "it still has " + clean(strings.Join(held, "; "))
+	why := "it still has " + clean(strings.Join(held, "; "))
+	if strings.Contains(why, "actor mobula.serve.") {
+		why += "\nServe replaces its own actors, and stops them when their requests, streams and WebSockets have ended"
+	}
+	return why
 }
 
 // ask asks the node what it still holds, and reports whether it has left. If asked is true, the drain has started, so a

@@ -43,6 +43,15 @@ func TestDrainGivesAReasonIfTheNodeReportsNoWork(t *testing.T) {
 	}
 }
 
+func TestDrainSaysWhatTheActorsOfServeWaitFor(t *testing.T) {
+	t.Parallel()
+	for held, want := range map[string]bool{"actor mobula.serve._proxy.ServeProxy": true, "actor main.Cache": false} {
+		if why := whyNotLeft([]string{held}); strings.Contains(why, "WebSockets") != want {
+			t.Errorf("the reason is %q", why)
+		}
+	}
+}
+
 func TestDrainSaysWhatItCannotDo(t *testing.T) {
 	t.Parallel()
 	a, b := newDir(t), newDir(t)
