@@ -132,6 +132,7 @@ class LanceTransaction:
         exists = at_once(_session(self._uri, self._options).contains, paths) if paths else []
         if not all(exists):
             raise deleted_file(f"{redact(self._uri)}/data/{paths[exists.index(False)]}")
+        dataset = latest = None
         for is_last in attempts():
             dataset = self._latest()
             if dataset is not None and self._mode == SaveMode.APPEND and not paths:
