@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, Unpack, cast
 
@@ -141,6 +142,10 @@ class TableWriting(Writing):
             raise TypeError("write_delta has no option 'partition_cols'; give the columns as partition_by")
         if schema_mode not in ("merge", "error"):
             raise ValueError(f'schema_mode must be "merge" or "error", not {schema_mode!r}')
+        if schema_mode == "error" and chosen == SaveMode.OVERWRITE:
+            warnings.warn(
+                'schema_mode="error" guards only appends: an overwrite replaces the schema of the table', stacklevel=3
+            )
         transaction = DeltaTransaction(
             DeltaFolder.of(location(path), storage_options, filesystem),
             chosen,

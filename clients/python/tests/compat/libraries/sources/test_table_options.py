@@ -72,6 +72,12 @@ def test_delta_leaves_out_the_rows_of_a_deletion_vector(tmp_path):
     assert ids(table.rows()) == [0]
 
 
+def test_a_delta_overwrite_warns_that_it_cannot_guard_the_schema(tmp_path):
+    with pytest.warns(UserWarning, match="guards only appends") as said:
+        data.range(1).write_delta(str(tmp_path), mode="overwrite", schema_mode="error")
+    assert [warning.filename for warning in said if "guards" in str(warning.message)] == [__file__]
+
+
 def test_options_of_write_delta(tmp_path):
     table = Delta(tmp_path)
     rows = data.from_items([{"id": n, "kind": "ab"[n % 2]} for n in range(4)])
