@@ -16,6 +16,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, Self
 
 from mobula._library_api.ray_options import refuse_attributes, unsupported
+from mobula.data import _earlier_names
 from mobula.data._blocks import (
     arithmetic,
     branches,
@@ -934,3 +935,7 @@ def _compared(left: ast.expr, op: ast.cmpop, right: ast.expr) -> Expr:
         case _:
             return _operate(op, _parsed(left), _parsed(right))
     return ~found if isinstance(op, ast.NotIn | ast.IsNot) else found
+
+
+if not TYPE_CHECKING:  # A type checker would accept every name.
+    __getattr__ = functools.partial(_earlier_names.find, __name__)

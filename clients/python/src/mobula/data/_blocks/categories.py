@@ -10,8 +10,11 @@ import functools
 import graphlib
 import logging
 from collections.abc import Sequence
+from functools import partial
 from itertools import pairwise
+from typing import TYPE_CHECKING
 
+from mobula.data import _earlier_names
 from mobula.data._blocks import columns
 from mobula.data._blocks.columns import Column
 from mobula.data._lazy import pa
@@ -151,3 +154,7 @@ def ranks(name: str, values: Column) -> tuple[Column, Column]:
 def sort_key(name: str, values: Column) -> Column:
     """Returns plain values that have the order of a column."""
     return ranks(name, values)[0] if is_ordered(values.type) else columns.decoded(values)
+
+
+if not TYPE_CHECKING:  # A type checker would accept every name.
+    __getattr__ = partial(_earlier_names.find, __name__)

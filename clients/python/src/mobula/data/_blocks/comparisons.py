@@ -113,6 +113,11 @@ class Members:
         return constants.members(given, kind)
 
 
+def is_in(values: Column, members: Column) -> Column:
+    """Is `Members.contain` for the pickled expressions of earlier versions, which have their members as an array."""
+    return Members(members.to_pylist()).contain(values)
+
+
 def _may_be_changed(values: Sequence[object]) -> bool:
     """Reports whether some constants are numbers or instants, and an array of Arrow may not hold them as they are."""
     kinds = set(map(type, values)) - {type(None)}

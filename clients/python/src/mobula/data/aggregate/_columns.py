@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 import reprlib
 from collections.abc import Sequence
-from typing import ClassVar
+from functools import partial
+from typing import TYPE_CHECKING, ClassVar
 
 from mobula._library_api.ray_options import ray_keywords, refuse_attributes
+from mobula.data import _earlier_names
 from mobula.data._arguments import refuse_hooks
 from mobula.data._blocks import categories, columns, decimals, tables
 from mobula.data._blocks.columns import Column
@@ -287,3 +289,7 @@ class Std(Mean):
         total = self._reduce(groups, pc.add(squares, pc.multiply(pc.multiply(distances, distances), counts)), "sum")
         divisors = as_doubles(pc.subtract(groups.reduce(counts, "sum"), self._ddof))
         return pc.sqrt(pc.divide(total, pc.if_else(pc.greater(divisors, 0), divisors, float("nan"))))
+
+
+if not TYPE_CHECKING:  # A type checker would accept every name.
+    __getattr__ = partial(_earlier_names.find, __name__)
