@@ -165,6 +165,17 @@ def test_values_are_counted_in_blocks_of_conflicting_types():
     }
 
 
+def test_values_without_an_order_leave_the_ties_of_other_values_sorted():
+    blocks = [pa.table({"k": [0], "x": [1]}), pa.table({"k": [1, 1, 1, 2, 2], "x": ["b", None, "a", "d", "c"]})]
+    blocks.append(pa.table({"k": [2, 2], "x": [5, 5]}))
+    assert columns.to_list(aggregated(blocks, agg.TopKUnique("x", 2))) == [[1], ["a", "b"], [5, "c"]]
+
+
+def test_tensors_of_different_ranks_are_counted():
+    blocks = [pa.table({"x": columns.to_arrow(np.ones(shape))}) for shape in [(3, 2), (2, 2, 2)]]
+    assert columns.to_list(aggregated(blocks, agg.TopKUnique("x", 1), keys=())) == [[[1, 1]]]
+
+
 def test_a_subclass_that_overrides_a_hook_is_called():
     class Total(agg.ValueCounter):
         def finalize(self, accumulator: Counter):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,6 +12,9 @@ from mobula.data._blocks import columns, grouped_values, keys, tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.grouped_values import GroupedValues
 from mobula.data._lazy import np, pa
+
+_UNORDERED = TypeError, ValueError
+"""The errors for values that have no order. NumPy raises the second if a number is compared with a tuple."""
 
 
 def hashable(value: Any) -> Any:
@@ -38,15 +42,24 @@ def _equality_codes(values: Column) -> Column:
     return np.array([numbers.setdefault(hashable(each), len(numbers)) for each in columns.to_list(values)], np.int64)
 
 
-def _order_codes(values: Column) -> Column:
-    """Returns a column that has the order of `sort_key`."""
-    if not keys.is_composite(values.type):
-        return keys.order_codes(values)
-    found = [sort_key(hashable(each)) for each in columns.to_list(values)]
+def _order_codes(grouped: GroupedValues, counts: Array) -> Column:
+    """Returns a column that has the order of `sort_key` among the equally frequent values of each group."""
+    if not keys.is_composite(grouped.values.type):
+        return keys.order_codes(grouped.values)
+    found = [sort_key(hashable(each)) for each in columns.to_list(grouped.values)]
     try:
-        ranks = {key: at for at, key in enumerate(sorted(set(found)))}
-    except TypeError:  # Values that Python cannot order stay in the order of their first appearance.
-        ranks = {key: at for at, key in enumerate(dict.fromkeys(found))}
+        return _ranks(found)
+    except _UNORDERED:
+        codes: Array = np.zeros(len(found), np.int64)
+    rows, starts = grouped.runs(counts)
+    for tied in np.split(rows, starts[1:]):
+        with contextlib.suppress(*_UNORDERED):  # Such values stay in the order of their first appearance.
+            codes[tied] = _ranks([found[at] for at in tied])
+    return codes
+
+
+def _ranks(found: Sequence[tuple[int, Any]]) -> Array:
+    ranks = {key: at for at, key in enumerate(sorted(set(found)))}
     return np.array([ranks[key] for key in found], np.int64)
 
 
@@ -98,7 +111,7 @@ class Counts:
 
     def most_frequent(self, limit: int) -> Counts:
         """Returns each group's most frequent values in that order. Of equally frequent values, the least is first."""
-        return self._first(limit, self.grouped.order(-self.counts, _order_codes(self.grouped.values)))
+        return self._first(limit, self.grouped.order(-self.counts, _order_codes(self.grouped, self.counts)))
 
     def _first(self, limit: int, order: Array) -> Counts:
         rows = order[grouped_values.ranks(self.grouped.sizes()) < limit]
