@@ -148,6 +148,17 @@ def test_distinct_compares_all_columns_of_all_blocks():
 
 
 @pytest.mark.usefixtures("node")
+def test_distinct_finds_equal_objects_whose_pickles_differ():
+    text, copy = "abab", "".join(["ab", "ab"])
+    equal = [{"a": text, "b": text, "c": [{1, 9}]}, {"c": [{9, 1}], "b": copy, "a": text}]
+    others = [1, "1", b"1", (1,), [1], {1}, {1: None}, date(2024, 1, 1), date(2024, 1, 2), None]
+    rows = data.from_items([{"x": each} for each in [*equal, *others, *others]], override_num_blocks=1)
+    found = [row["x"] for row in rows.distinct().take_all()]
+    assert sorted(map(repr, found)) == sorted(map(repr, [equal[0], *others]))
+    assert len(rows.unique("x")) == len(found)
+
+
+@pytest.mark.usefixtures("node")
 def test_distinct_needs_columns_that_exist():
     with pytest.raises(ValueError, match="at least one column"):
         data.range(1).distinct([])

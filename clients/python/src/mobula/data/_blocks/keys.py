@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from mobula.data._blocks import categories, columns, decimals, reduction, sorting, tables
+from mobula.data._blocks import categories, columns, decimals, objects, reduction, sorting, tables
 from mobula.data._blocks.columns import Array, Column
 from mobula.data._blocks.tables import Block
 from mobula.data._lazy import np, pa, pc
@@ -170,7 +170,9 @@ def _comparable(values: Column) -> Column:
     if not is_composite(values.type):
         return values
     if columns.special(values.type) == columns.OBJECT:
-        return columns.whole(values).storage
+        pickles = columns.whole(values).storage.dictionary_encode()
+        found = pa.array(map(objects.equality_key, pickles.dictionary.to_pylist()), pa.large_binary())
+        return found.take(pickles.indices)
     return pa.array(
         [None if value is None else repr(_canonical(value)) for value in columns.to_list(values)], pa.large_string()
     )
