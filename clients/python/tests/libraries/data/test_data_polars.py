@@ -45,6 +45,13 @@ def test_changed_values_are_not_cut_to_their_former_type():
     ]
 
 
+def test_changed_dates_in_a_list_keep_their_time_of_day():
+    block = pa.table({"days": pa.array([[date(2024, 1, 1)]], pa.list_(pa.date64()))})
+    assert through(block, lambda frame: frame).equals(block)
+    later = through(block, lambda frame: frame.select(pl.all().list.eval(pl.element() + pl.duration(hours=5))))
+    assert later.to_pylist() == [{"days": [datetime(2024, 1, 1, 5)]}]
+
+
 def test_ordered_categories_compare_by_their_order():
     sizes = pa.DictionaryArray.from_arrays([1, 0], ["small", "large"], ordered=True)
     assert through(pa.table({"size": sizes}), lambda frame: frame.sort("size"))["size"].to_pylist() == [

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
 from typing import Any
 
 from mobula.data._blocks import categories, columns, tables
@@ -51,16 +52,17 @@ def _series(name: str, values: Column) -> Any:
         values = values.cast(pa.decimal128(kind.precision, kind.scale))
     elif pa.types.is_timestamp(kind) and (kind.tz or "").startswith(("+", "-")):  # Polars has only named zones.
         values = values.cast(pa.timestamp(kind.unit, "UTC"))
-    if not _has_decimal256(values.type):  # Polars panics for those.
+    if not _has(pa.types.is_decimal256, values.type):  # Polars panics for those.
         with contextlib.suppress(polars.exceptions.ComputeError):
             return polars.from_arrow(tables.table({"values": values}), rechunk=False).to_series()
     raise TypeError(f"Polars has no type for column {name!r}, which is {kind}: cast the column, or leave it out")
 
 
-def _has_decimal256(kind: pa.DataType) -> bool:
+def _has(test: Callable[[pa.DataType], bool], kind: pa.DataType) -> bool:
+    """Reports whether a type, or a type within it, passes a test."""
     if pa.types.is_dictionary(kind):
-        return _has_decimal256(kind.value_type)
-    return pa.types.is_decimal256(kind) or any(_has_decimal256(kind.field(at).type) for at in range(kind.num_fields))
+        return _has(test, kind.value_type)
+    return test(kind) or any(_has(test, kind.field(at).type) for at in range(kind.num_fields))
 
 
 def to_column(series: Any) -> Column:
@@ -92,10 +94,10 @@ def restored(series: Any, original: Column) -> Column:
         return column
     try:
         converted = _converted(column, original)
+        # Even Arrow's safe cast drops the time of day from a time that becomes a date. Polars has times for date64.
+        is_cut = _has(pa.types.is_date64, kind) and not columns.decoded(converted).cast(column.type).equals(column)
     except pa.ArrowException:
         return column
-    # Even Arrow's safe cast drops the time of day from a time that becomes a date.
-    is_cut = pa.types.is_date(kind) and not converted.cast(column.type).equals(column)
     return column if is_cut else converted
 
 
