@@ -9,6 +9,7 @@ from decimal import Decimal
 import lance
 import pyarrow as pa
 import pytest
+from lance.commit import CommitConflictError
 from table_kinds import Iceberg, Lance, by_id, filled, numbers
 
 from mobula import data
@@ -130,6 +131,20 @@ def test_a_copy_of_a_lance_dataset_keeps_its_blobs(source, target, tmp_path):
     assert described.take(1)[0]["video"]["size"] == 6
     with pytest.raises((ValueError, OSError), match="'video'"):
         described.write_lance(copy, mode="append")
+
+
+def test_an_append_of_blobs_beside_a_dropped_column_is_a_conflict(tmp_path):
+    path = str(tmp_path / "videos")
+    schema = pa.schema([("id", pa.int64()), ("spare", pa.int64()), lance.blob_field("video")])
+    lance.write_dataset(pa.table([[0], [0], lance.blob_array([b"old"])], schema=schema), path)
+
+    def dropping(row):
+        lance.dataset(path).drop_columns(["spare"])
+        return row
+
+    with pytest.raises(CommitConflictError, match=r"conflict: .* another schema"):
+        data.from_items([{"id": 1, "video": b"new"}]).map(dropping).write_lance(path, mode="append")
+    assert videos(path) == [b"old"]
 
 
 @pytest.mark.parametrize("version", [None, "2.1"])

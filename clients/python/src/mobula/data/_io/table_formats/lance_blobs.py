@@ -16,12 +16,13 @@ _VERSIONS_WITH_MARKS = ("2.0", "2.1")
 _VERSIONS_WITHOUT_BLOBS = ("0.1", "legacy")
 
 
-def _has_blob_type(field: pa.Field) -> bool:
+def has_blob_type(field: pa.Field) -> bool:
+    """Reports whether a column has the extension type of blobs."""
     return getattr(field.type, "extension_name", None) == "lance.blob.v2"
 
 
 def _is_blob(field: pa.Field) -> bool:
-    return _has_blob_type(field) or (field.metadata or {}).get(_MARK) == b"true"
+    return has_blob_type(field) or (field.metadata or {}).get(_MARK) == b"true"
 
 
 def _is_bytes(kind: pa.DataType) -> bool:
@@ -49,7 +50,7 @@ def marked(schema: pa.Schema, blobs: Collection[str], storage_version: str | Non
 
 def wrapped(block: Block, schema: pa.Schema) -> Block:
     """Returns a block whose bytes have the extension type in the columns for which a schema has it."""
-    for field in filter(_has_blob_type, schema):
+    for field in filter(has_blob_type, schema):
         if field.name in block.column_names and _is_bytes(block[field.name].type):
             data = columns.whole(block[field.name].cast(pa.large_binary()))
             fields = list(field.type.storage_type)

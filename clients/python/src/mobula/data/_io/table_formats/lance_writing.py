@@ -200,6 +200,9 @@ class LanceTransaction:
             return fragments
         # The files also have the columns that only the dataset had, and it may have lost those.
         given = {name: new for name, new in names.items() if any(name in task.names for task in written)}
+        if any(lance_blobs.has_blob_type(schema.field(name)) for name in given):
+            # Lance reads such blobs only from a committed file.
+            raise self._conflict("has got another schema during an append with blobs")
         writer = _FragmentWriter(dataset, dataset.schema, False, {**self._options, "mode": "append"})
         calls = [partial(_rewritten, self._uri, writer, given, path) for path in _paths(fragments)]
         return [each for result in results_of(self._run, calls) for each in result]
