@@ -398,7 +398,7 @@ def _await_name(
 
 
 @functools.lru_cache(maxsize=1024)
-def _named_type(name: str) -> type[ActorClass[Any]]:
+def _named_type(name: str) -> Any:
     """Returns the type of a decorated class. As in Ray, its name has that of the class, which programs read there."""
     return type(f"ActorClass({name})", (ActorClass,), {"__module__": ActorClass.__module__})
 

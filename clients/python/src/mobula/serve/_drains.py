@@ -46,10 +46,14 @@ async def wait_for_requests(state: State, replica: Replica, nodes: Mapping[str, 
     answer: asyncio.Future[Any] | None = None  # A request may block the replica's event loop for a long time.
     # An earlier version lacks the method.
     while spares(state, replica, nodes.get(replica.node), time.monotonic() - began) and hasattr(actor, "is_busy"):
-        if answer is None:
-            answer = asyncio.gather(actor.is_busy.remote(), return_exceptions=True)
+        answer = answer or _ask(actor)
         if (await asyncio.wait([answer], timeout=_POLL_S))[0]:
             if answer.result() != [True]:
                 return
             answer = None
             await asyncio.sleep(_POLL_S)
+
+
+def _ask(actor: ActorHandle[Any]) -> asyncio.Future[Any]:
+    """Returns the future of a list with the replica's answer, or with the error of the call."""
+    return asyncio.gather(actor.is_busy.remote(), return_exceptions=True)

@@ -12,6 +12,7 @@ class Writer(Protocol):
 
     def has_room(self) -> bool:
         """Reports whether the proxy can take another part."""
+        ...
 
     def on_room(self, callback: Callable[[], object]) -> None:
         """Calls back once, in the event loop, when `has_room` may have become true."""
@@ -21,6 +22,7 @@ class Writer(Protocol):
 
         ``ending`` says that the request returns right afterwards.
         """
+        ...
 
 
 class Outbox:
