@@ -26,6 +26,7 @@ class Load(NamedTuple):
     connections: int
     streams: bool = False
     upload_bytes: int = 0
+    table: str = "rates"
 
 
 TRIVIAL = Load("trivial requests, 32 connections", "/trivial", 32)
@@ -40,6 +41,14 @@ LOADS = [
     Load("uploads of 1 MB, 8 connections", "/upload", 8, upload_bytes=1_000_000),
 ]
 TWO_PROCESSES = Load("trivial requests to two processes, 64 connections", "/trivial", 64)
+EACH_NODE = [
+    Load("a replica on each node, 1 connection", "/trivial", 1, table="nodes"),
+    Load("a replica on each node, 32 connections", "/trivial", 32, table="nodes"),
+]
+OTHER_NODE = [
+    Load("a replica only on the other node, 1 connection", "/trivial", 1, table="nodes"),
+    Load("a replica only on the other node, 32 connections", "/trivial", 32, table="nodes"),
+]
 
 
 def free_port() -> int:
@@ -85,8 +94,9 @@ def measure(port: int, load: Load, parts: dict[str, list[int]]) -> None:
     before = cpu_s()
     result = send(SECONDS)
     each, unit = (TOKENS, "token") if load.streams else (1, "request")
-    record("rates", load.case, f"{unit}s/s", each * result["per_second"])
-    record("tail", load.case, "ms", result["p99_ms"])
+    record(load.table, load.case, f"{unit}s/s", each * result["per_second"])
+    if load.table == "rates":
+        record("tail", load.case, "ms", result["p99_ms"])
     if load in (TRIVIAL, STREAMS):
         for part, now in cpu_s().items():
             record("cpu", f"a {unit}: {part}", "µs", 1e6 * (now - before[part]) / (each * result["answered"]))
@@ -141,6 +151,39 @@ def on_serve() -> None:
     measure(port, TWO_PROCESSES, {})
     serve.shutdown()
     ray.shutdown()
+
+
+def on_two_nodes() -> None:
+    """Measures the trivial requests with one proxy, on a cluster of two nodes on this machine."""
+    import ray
+    from ray import serve
+    from ray.cluster_utils import Cluster
+    from serve import application
+
+    @serve.deployment(max_ongoing_requests=ONGOING_MAX, max_replicas_per_node=1)
+    @serve.ingress(application.api)
+    class Ingress:
+        pass
+
+    port = free_port()
+    cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 2, "include_dashboard": False})
+    try:
+        cluster.add_node(num_cpus=2, resources={"other": 1})
+        ray.init(address=cluster.address)
+        serve.start(proxy_location="HeadOnly", http_options={"port": port}, **OPTIONS)
+        for loads, options in (
+            (EACH_NODE, {"num_replicas": 2}),
+            (OTHER_NODE, {"ray_actor_options": {"resources": {"other": 1}}}),
+        ):
+            serve.run(Ingress.options(**options).bind(), **OPTIONS)
+            wait_for_processes(port, "/trivial", 1)
+            for load in loads:
+                measure(port, load, {})
+            serve.delete("default")
+        serve.shutdown()
+    finally:
+        ray.shutdown()
+        cluster.shutdown()
 
 
 def on_uvicorn() -> None:
@@ -202,4 +245,4 @@ def lifecycle() -> None:
 
 
 if __name__ == "__main__":
-    main(on_serve, on_uvicorn, lifecycle)
+    main(on_serve, on_two_nodes, on_uvicorn, lifecycle)
