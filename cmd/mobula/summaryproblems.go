@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/hex"
@@ -63,7 +62,7 @@ func fetchTroubles(
 		found = append(found, serveProblems(status, job, now)...)
 	}
 	isOld := func(at stamp, of []byte) bool {
-		return len(job) == 0 && at != 0 && now.Sub(time.Unix(0, int64(at))) > problemsLast && !bytes.Equal(of, keep)
+		return len(job) == 0 && at != 0 && now.Sub(time.Unix(0, int64(at))) > problemsLast && !slices.Equal(of, keep)
 	}
 	t.problems = slices.Concat(
 		slices.DeleteFunc(found, func(p problem) bool { return p.past && isOld(p.at, p.job) }),

@@ -1,13 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -19,12 +18,26 @@ import (
 // outdatedAfter is the age from which a document is out of date. A running controller changes it every five seconds.
 const outdatedAfter = 30 * time.Second
 
-var (
-	// replicaControl matches the functions by which Serve controls a replica. The dashboard has the same expression.
-	replicaControl = regexp.MustCompile(`^[^./]+:[^./]+(\.(__ray_ready__|activity|answered|autoscaling_stats|` +
-		`build|check_health|configure|deliver|is_busy|ping|ping_as|stop|take|watchdog))?$`)
-	libraryFunction = regexp.MustCompile(`^(mobula|ray)\.[\w.<>]+$`)
-)
+// controlMethods are the methods by which Serve controls a replica. The dashboard has the same list.
+var controlMethods = []string{
+	"__ray_ready__", "activity", "answered", "autoscaling_stats", "build", "check_health", "configure", "deliver",
+	"is_busy", "ping", "ping_as", "stop", "take", "watchdog",
+}
+
+// controlsReplica reports whether a function is the constructor of a replica, "APP:DEPLOYMENT", or a control method.
+func controlsReplica(function string) bool {
+	class, method, isMethod := strings.Cut(function, ".")
+	isReplica := len(class) > 2 && strings.Contains(class[1:len(class)-1], ":") && !strings.Contains(class, "/")
+	return isReplica && (!isMethod || slices.Contains(controlMethods, method))
+}
+
+// belongsToLibrary reports whether a function has a Python name in the package mobula or ray.
+func belongsToLibrary(function string) bool {
+	root, rest, _ := strings.Cut(function, ".")
+	return (root == "mobula" || root == "ray") && rest != "" && !strings.ContainsFunc(rest, func(c rune) bool {
+		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && !strings.ContainsRune("0123456789_.<>", c)
+	})
+}
 
 // deployment is a row of the document.
 type deployment struct {
@@ -80,8 +93,8 @@ func deploymentsOf(status *mobulav1.LibraryStatus, job []byte) []deployment {
 		}
 	}
 	return slices.DeleteFunc(document.Deployments, func(d deployment) bool {
-		return len(job) > 0 && !bytes.Equal(job, d.jobID) && !bytes.Equal(job, d.updatingJob()) &&
-			!bytes.Equal(job, status.GetJobId())
+		return len(job) > 0 && !slices.Equal(job, d.jobID) && !slices.Equal(job, d.updatingJob()) &&
+			!slices.Equal(job, status.GetJobId())
 	})
 }
 
@@ -213,7 +226,7 @@ func requestColumns() []column[deployment] {
 // usersFirst moves the functions of the libraries behind those that the user's program calls.
 func usersFirst(functions []*mobulav1.FunctionProgress) {
 	rank := func(f *mobulav1.FunctionProgress) int {
-		if libraryFunction.MatchString(f.GetFunction()) || replicaControl.MatchString(f.GetFunction()) {
+		if belongsToLibrary(f.GetFunction()) || controlsReplica(f.GetFunction()) {
 			return 1
 		}
 		return 0

@@ -5,7 +5,7 @@ import type { FunctionProgressJson } from "../gen/mobula/v1/activity_pb";
 import type { LibraryStatusJson } from "../gen/mobula/v1/inspect_pb";
 import { duration } from "./format";
 
-/** cmd/mobula/summaryserve.go has the same expression. */
+/** cmd/mobula/summaryserve.go has the same list. */
 const REPLICA_CONTROL =
   /^[^./]+:[^./]+(\.(__ray_ready__|activity|answered|autoscaling_stats|build|check_health|configure|deliver|is_busy|ping|ping_as|stop|take|watchdog))?$/;
 
