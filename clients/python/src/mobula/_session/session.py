@@ -375,51 +375,65 @@ class Session(Connection):
         Raises:
             GetTimeout: some values had not arrived after timeout seconds.
         """
+        watches: list[FailureWatch] = []
+        try:  # The loop is a function of its own, because an interrupt at its jump could skip the clean-up.
+            return self._get(ids, timeout, watches, release_cpu=release_cpu, meanwhile=meanwhile)
+        finally:
+            if watches:
+                with self._lock:
+                    self._failure_watches.discard(watches[0])
+
+    def _get(
+        self,
+        ids: Sequence[bytes],
+        timeout: float | None,
+        watches: list[FailureWatch],
+        *,
+        release_cpu: bool,
+        meanwhile: Callable[[list[Stored]], None] | None,
+    ) -> list[Stored]:
+        """Implements `get`. If it registers a watch, it adds it to ``watches``."""
         deadline = None if timeout is None else time.monotonic() + timeout
         values = self._values
         asked = False
         began = 0.0
         watch = None
         got: list[Stored] = []
-        try:
-            for at, oid in enumerate(ids):
-                value = values.get(oid)
-                if not value:
-                    if not asked:
-                        asked = True
-                        began = time.monotonic()
-                        self.ask(ids[at:], True)
-                        if at + 1 < len(ids):
-                            with self._lock:
-                                self._failure_watches.add(watch := FailureWatch(ids[at:], values))
-                    if meanwhile is not None and got:
-                        meanwhile(got)
-                    pause = None
-                    if deadline is None and self.role == session_pb2.ROLE_DRIVER and len(self._pending) > 1:
-                        pause = partial(self._pause_before, oid, len(ids) - at, began)
-                    value = self._await(oid, deadline, timeout, release_cpu=release_cpu, pause=pause, watch=watch)
-                try:
-                    stored = self.payloads.open(oid, value) if value else self._first_error(ids, watch, began)  # type: ignore[arg-type]
-                except Moved:
-                    stored = self.get((oid,), timeout, release_cpu=release_cpu)[0]
-                got.append(stored)
-                if stored.format == FORMAT_ERROR:
-                    self.failures.handled(ids)
-                    break
-        finally:
-            if watch is not None:
-                with self._lock:
-                    self._failure_watches.discard(watch)
+        for at, oid in enumerate(ids):
+            value = values.get(oid)
+            if not value:
+                if not asked:
+                    asked = True
+                    began = time.monotonic()
+                    self.ask(ids[at:], True)
+                    if at + 1 < len(ids):
+                        with self._lock:
+                            watches.append(watch := FailureWatch(ids[at:], values))
+                            self._failure_watches.add(watch)
+                if meanwhile is not None and got:
+                    meanwhile(got)
+                pause = None
+                if deadline is None and self.role == session_pb2.ROLE_DRIVER and len(self._pending) > 1:
+                    pause = partial(self._pause_before, oid, len(ids) - at, began)
+                value = self._await(oid, deadline, timeout, release_cpu=release_cpu, pause=pause, watch=watch)
+            try:
+                stored = self.payloads.open(oid, value) if value else self._first_error(ids, watch, began)  # type: ignore[arg-type]
+            except Moved:
+                stored = self.get((oid,), timeout, release_cpu=release_cpu)[0]
+            got.append(stored)
+            if stored.format == FORMAT_ERROR:
+                self.failures.handled(ids)
+                break
         self.forget_unheld(ids)
         return got
 
     def _first_error(self, ids: Sequence[bytes], watch: FailureWatch, began: float) -> Stored:
         """Returns the first error of a get that has requested its objects at the time ``began``."""
-        with contextlib.suppress(GetTimeout):
-            for oid in ids:
-                if oid == watch.first:
-                    break
-                if oid in self._asked:
+        for oid in ids:
+            if oid == watch.first:
+                break
+            if oid in self._asked:
+                with contextlib.suppress(GetTimeout):
                     self._await(oid, began + _EARLIER_ERROR_SECONDS, None, release_cpu=False, pause=None)
         assert watch.first is not None
         return self.get((watch.first,), release_cpu=False)[0]
