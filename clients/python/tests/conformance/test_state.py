@@ -51,6 +51,13 @@ def test_actors():
     eventually(lambda: state.get_actor(id=row.actor_id).state == "DEAD")
 
 
+def test_the_column_of_a_filter_may_be_in_any_case():
+    actors = [Actor.options(name=name).remote() for name in ("wanted", "other")]
+    ray.get([actor.f.remote() for actor in actors])
+    filters = [("STATE", "=", "ALIVE"), ("Name", "=", "wanted")]
+    eventually(lambda: [row.name for row in state.list_actors(filters=filters)] == ["wanted"])
+
+
 def test_tasks():
     @ray.remote
     def listed():

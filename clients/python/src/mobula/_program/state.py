@@ -68,7 +68,7 @@ class Listing:
             raise ValueError(
                 f"limit must be between 1 and {highest_limit()}, not {limit}. {_LIMIT_VARIABLES[0]} raises the maximum."
             )
-        self.filters = list(filters or ())
+        self.filters = [(str(column).lower(), operator, value) for column, operator, value in filters or ()]
         self.limit = limit
         self.timeout = timeout
         self._strict = raise_on_missing_output
