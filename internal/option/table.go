@@ -17,6 +17,8 @@ const (
 	priorityMin = -9 // limits.md: priorityMin
 	priorityMax = 9  // limits.md: priorityMax
 
+	speculativeAttemptsMax = 10 // limits.md: speculativeAttempts
+
 	// memoryLimitMin is about what an idle worker needs. It also catches a limit that was meant in megabytes.
 	memoryLimitMin = 32 << 20 // limits.md: memoryLimitMin
 	// memoryLimitMax keeps sums of sizes far from overflowing.
@@ -256,6 +258,21 @@ var table = []*Option{
 		Doc: "[how long each attempt may run]" +
 			"(../clusters/long-jobs.md#limit-a-tasks-time-and-pause-between-retries)",
 		Default: "no limit",
+	},
+	{
+		Name:       "speculative_attempts",
+		Go:         "SpeculativeAttempts",
+		Python:     "speculative_attempts",
+		TypeScript: "speculativeAttempts",
+		On:         OnTask,
+		Unit:       Integer,
+		Max:        speculativeAttemptsMax,
+		Field:      "speculative_attempts",
+		At:         func(o *mobulav1.Options) any { return &o.SpeculativeAttempts },
+		Flag:       func(w *mobulav1.Welcome) *bool { return &w.Speculation },
+		Doc: "the number of [extra attempts](../clusters/slow-machines.md) that may start because a node is " +
+			"silent or slow",
+		Default: "that of the job, which is 0",
 	},
 	{
 		Name:       "isolation",

@@ -1063,6 +1063,8 @@ type Hello struct {
 	TimeOptions bool `protobuf:"varint,71,opt,name=time_options,json=timeOptions,proto3" json:"time_options,omitempty"`
 	// Priority of the job, from -9 to 9. The work of a job with a higher priority starts first. See Welcome.priorities.
 	Priority int32 `protobuf:"zigzag32,42,opt,name=priority,proto3" json:"priority,omitempty"`
+	// The job's default for Options.speculative_attempts. It applies only to the tasks that can have extra attempts. See Welcome.speculation.
+	SpeculativeAttempts int32 `protobuf:"varint,43,opt,name=speculative_attempts,json=speculativeAttempts,proto3" json:"speculative_attempts,omitempty"`
 	// Whether the driver opens a new session after it has lost this one. Only such a driver gets Notice.drain and Notice.alias.
 	// Between nodes: whether the job continues the work of an earlier job. A draining node accepts the link of such a job.
 	Reconnects bool `protobuf:"varint,60,opt,name=reconnects,proto3" json:"reconnects,omitempty"`
@@ -1372,6 +1374,13 @@ func (x *Hello) GetPriority() int32 {
 	return 0
 }
 
+func (x *Hello) GetSpeculativeAttempts() int32 {
+	if x != nil {
+		return x.SpeculativeAttempts
+	}
+	return 0
+}
+
 func (x *Hello) GetReconnects() bool {
 	if x != nil {
 		return x.Reconnects
@@ -1615,7 +1624,9 @@ type Welcome struct {
 	// Whether the node applies Options.durable and Options.replace. An older node would ignore them, so a client must refuse them there.
 	DurableCalls bool `protobuf:"varint,22,opt,name=durable_calls,json=durableCalls,proto3" json:"durable_calls,omitempty"`
 	// Whether the node applies or refuses Options.memory_limit. An older node would ignore it.
-	MemoryLimits  bool `protobuf:"varint,27,opt,name=memory_limits,json=memoryLimits,proto3" json:"memory_limits,omitempty"`
+	MemoryLimits bool `protobuf:"varint,27,opt,name=memory_limits,json=memoryLimits,proto3" json:"memory_limits,omitempty"`
+	// Whether the node applies Options.speculative_attempts and Hello.speculative_attempts. An older node would ignore them.
+	Speculation   bool `protobuf:"varint,28,opt,name=speculation,proto3" json:"speculation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1848,6 +1859,13 @@ func (x *Welcome) GetMemoryLimits() bool {
 	return false
 }
 
+func (x *Welcome) GetSpeculation() bool {
+	if x != nil {
+		return x.Speculation
+	}
+	return false
+}
+
 // Refused answers Hello if the session cannot be opened.
 type Refused struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2067,8 +2085,15 @@ type Submit struct {
 	StartsWithoutCheckpoint uint32 `protobuf:"varint,44,opt,name=starts_without_checkpoint,json=startsWithoutCheckpoint,proto3" json:"starts_without_checkpoint,omitempty"`
 	// For the constructor of an actor whose code is being replaced: if this incarnation fails to start, the earlier code returns. Only nodes set it.
 	TrialIncarnation uint32 `protobuf:"varint,45,opt,name=trial_incarnation,json=trialIncarnation,proto3" json:"trial_incarnation,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Between nodes, for a function task: another attempt may run at the same time. Nothing on the receiver may read a result before the
+	// sender has accepted it. See PeerRequest.commit_results.
+	MustCommit bool `protobuf:"varint,46,opt,name=must_commit,json=mustCommit,proto3" json:"must_commit,omitempty"`
+	// Between nodes: why this attempt was started, if it is an extra attempt.
+	Speculation SpeculationReason `protobuf:"varint,47,opt,name=speculation,proto3,enum=mobula.v1.SpeculationReason" json:"speculation,omitempty"`
+	// Between nodes: the receiver declines the task unless it has free resources for it.
+	OnlyIfIdle    bool `protobuf:"varint,48,opt,name=only_if_idle,json=onlyIfIdle,proto3" json:"only_if_idle,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Submit) Reset() {
@@ -2267,6 +2292,27 @@ func (x *Submit) GetTrialIncarnation() uint32 {
 		return x.TrialIncarnation
 	}
 	return 0
+}
+
+func (x *Submit) GetMustCommit() bool {
+	if x != nil {
+		return x.MustCommit
+	}
+	return false
+}
+
+func (x *Submit) GetSpeculation() SpeculationReason {
+	if x != nil {
+		return x.Speculation
+	}
+	return SpeculationReason_SPECULATION_REASON_UNSPECIFIED
+}
+
+func (x *Submit) GetOnlyIfIdle() bool {
+	if x != nil {
+		return x.OnlyIfIdle
+	}
+	return false
 }
 
 // TaskAttempts describes the next attempt of a function task. A node sends it with the task, or to announce a retry to the node from which
@@ -3808,6 +3854,8 @@ type PeerRequest struct {
 	//	*PeerRequest_CopyCheckpoint
 	//	*PeerRequest_CopyProgram
 	//	*PeerRequest_CheckCallers
+	//	*PeerRequest_CommitResults
+	//	*PeerRequest_SupersedeTask
 	Kind          isPeerRequest_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3958,6 +4006,24 @@ func (x *PeerRequest) GetCheckCallers() *CheckCallers {
 	return nil
 }
 
+func (x *PeerRequest) GetCommitResults() uint64 {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_CommitResults); ok {
+			return x.CommitResults
+		}
+	}
+	return 0
+}
+
+func (x *PeerRequest) GetSupersedeTask() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*PeerRequest_SupersedeTask); ok {
+			return x.SupersedeTask
+		}
+	}
+	return nil
+}
+
 type isPeerRequest_Kind interface {
 	isPeerRequest_Kind()
 }
@@ -4023,6 +4089,17 @@ type PeerRequest_CheckCallers struct {
 	CheckCallers *CheckCallers `protobuf:"bytes,20,opt,name=check_callers,json=checkCallers,proto3,oneof"`
 }
 
+type PeerRequest_CommitResults struct {
+	// To the owner of the task that was forwarded with this sequence number and Submit.must_commit: the sender wants to publish its
+	// results. The reply has an error if the owner no longer waits for this attempt.
+	CommitResults uint64 `protobuf:"varint,21,opt,name=commit_results,json=commitResults,proto3,oneof"`
+}
+
+type PeerRequest_SupersedeTask struct {
+	// To the node that runs the task with this id for the sender: another attempt gives the results. It gets no reply.
+	SupersedeTask []byte `protobuf:"bytes,22,opt,name=supersede_task,json=supersedeTask,proto3,oneof"`
+}
+
 func (*PeerRequest_AnnounceRetry) isPeerRequest_Kind() {}
 
 func (*PeerRequest_KeepActorSpec) isPeerRequest_Kind() {}
@@ -4046,6 +4123,10 @@ func (*PeerRequest_CopyCheckpoint) isPeerRequest_Kind() {}
 func (*PeerRequest_CopyProgram) isPeerRequest_Kind() {}
 
 func (*PeerRequest_CheckCallers) isPeerRequest_Kind() {}
+
+func (*PeerRequest_CommitResults) isPeerRequest_Kind() {}
+
+func (*PeerRequest_SupersedeTask) isPeerRequest_Kind() {}
 
 // CopyCheckpoint names the file of a large checkpoint.
 type CopyCheckpoint struct {
@@ -7991,7 +8072,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\fFunctionInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\x04R\vfingerprint\x12\x1c\n" +
-	"\tsignature\x18\x03 \x01(\tR\tsignature\"\xdf\f\n" +
+	"\tsignature\x18\x03 \x01(\tR\tsignature\"\x92\r\n" +
 	"\x05Hello\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x14\n" +
 	"\x05build\x18\x02 \x01(\tR\x05build\x12#\n" +
@@ -8034,7 +8115,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0ereports_starts\x18F \x01(\bR\rreportsStarts\x12\x1b\n" +
 	"\tcleans_up\x18Z \x01(\bR\bcleansUp\x12%\n" +
 	"\ftime_options\x18G \x01(\bB\x02\x18\x01R\vtimeOptions\x12\x1a\n" +
-	"\bpriority\x18* \x01(\x11R\bpriority\x12\x1e\n" +
+	"\bpriority\x18* \x01(\x11R\bpriority\x121\n" +
+	"\x14speculative_attempts\x18+ \x01(\x05R\x13speculativeAttempts\x12\x1e\n" +
 	"\n" +
 	"reconnects\x18< \x01(\bR\n" +
 	"reconnects\x12\x19\n" +
@@ -8064,7 +8146,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\tjob_bytes\x18\a \x01(\x04R\bjobBytes\x12\x1b\n" +
 	"\tjob_tasks\x18\b \x01(\x04R\bjobTasks\x12\x1f\n" +
 	"\vstore_bytes\x18\t \x01(\x04R\n" +
-	"storeBytes\"\x8a\a\n" +
+	"storeBytes\"\xac\a\n" +
 	"\aWelcome\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\fR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -8100,7 +8182,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\bportable\x182 \x01(\bR\bportable\x12%\n" +
 	"\x0ecollects_items\x18\x15 \x01(\bR\rcollectsItems\x12#\n" +
 	"\rdurable_calls\x18\x16 \x01(\bR\fdurableCalls\x12#\n" +
-	"\rmemory_limits\x18\x1b \x01(\bR\fmemoryLimits\"6\n" +
+	"\rmemory_limits\x18\x1b \x01(\bR\fmemoryLimits\x12 \n" +
+	"\vspeculation\x18\x1c \x01(\bR\vspeculation\"6\n" +
 	"\aRefused\x12+\n" +
 	"\x05error\x18\x01 \x01(\v2\x15.mobula.v1.ErrorValueR\x05error\"~\n" +
 	"\aGoodbye\x12\x16\n" +
@@ -8109,7 +8192,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x13exit_status_unknown\x18\x03 \x01(\bR\x11exitStatusUnknown\"6\n" +
 	"\bCallSite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1a\n" +
-	"\blocation\x18\x02 \x01(\tR\blocation\"\xa8\x06\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\"\xab\a\n" +
 	"\x06Submit\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\fR\x06taskId\x12\x1a\n" +
@@ -8138,7 +8221,12 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\battempts\x18* \x01(\v2\x17.mobula.v1.TaskAttemptsR\battempts\x12-\n" +
 	"\x06origin\x18+ \x01(\v2\x15.mobula.v1.CallOriginR\x06origin\x12:\n" +
 	"\x19starts_without_checkpoint\x18, \x01(\rR\x17startsWithoutCheckpoint\x12+\n" +
-	"\x11trial_incarnation\x18- \x01(\rR\x10trialIncarnation\"\xa2\x01\n" +
+	"\x11trial_incarnation\x18- \x01(\rR\x10trialIncarnation\x12\x1f\n" +
+	"\vmust_commit\x18. \x01(\bR\n" +
+	"mustCommit\x12>\n" +
+	"\vspeculation\x18/ \x01(\x0e2\x1c.mobula.v1.SpeculationReasonR\vspeculation\x12 \n" +
+	"\fonly_if_idle\x180 \x01(\bR\n" +
+	"onlyIfIdle\"\xa2\x01\n" +
 	"\fTaskAttempts\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
@@ -8289,7 +8377,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x04peer\x18Z \x01(\v2\x16.mobula.v1.PeerRequestH\x00R\x04peer\x12\x1d\n" +
 	"\n" +
 	"block_data\x183 \x01(\fR\tblockDataB\x06\n" +
-	"\x04kind\"\xb4\x05\n" +
+	"\x04kind\"\x86\x06\n" +
 	"\vPeerRequest\x12@\n" +
 	"\x0eannounce_retry\x18\x01 \x01(\v2\x17.mobula.v1.TaskAttemptsH\x00R\rannounceRetry\x12(\n" +
 	"\x0fkeep_actor_spec\x18\x02 \x01(\fH\x00R\rkeepActorSpec\x12.\n" +
@@ -8305,7 +8393,9 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x0fcopy_checkpoint\x18\n" +
 	" \x01(\v2\x19.mobula.v1.CopyCheckpointH\x00R\x0ecopyCheckpoint\x12;\n" +
 	"\fcopy_program\x18\v \x01(\v2\x16.mobula.v1.CopyProgramH\x00R\vcopyProgram\x12>\n" +
-	"\rcheck_callers\x18\x14 \x01(\v2\x17.mobula.v1.CheckCallersH\x00R\fcheckCallersB\x06\n" +
+	"\rcheck_callers\x18\x14 \x01(\v2\x17.mobula.v1.CheckCallersH\x00R\fcheckCallers\x12'\n" +
+	"\x0ecommit_results\x18\x15 \x01(\x04H\x00R\rcommitResults\x12'\n" +
+	"\x0esupersede_task\x18\x16 \x01(\fH\x00R\rsupersedeTaskB\x06\n" +
 	"\x04kind\"\xa9\x01\n" +
 	"\x0eCopyCheckpoint\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x126\n" +
@@ -8839,10 +8929,11 @@ var file_mobula_v1_session_proto_goTypes = []any{
 	(Language)(0),                 // 98: mobula.v1.Language
 	(*ErrorValue)(nil),            // 99: mobula.v1.ErrorValue
 	(*RefArg)(nil),                // 100: mobula.v1.RefArg
-	(*Block)(nil),                 // 101: mobula.v1.Block
-	(*CheckpointVersion)(nil),     // 102: mobula.v1.CheckpointVersion
-	(*Template)(nil),              // 103: mobula.v1.Template
-	(*ResolvedArg)(nil),           // 104: mobula.v1.ResolvedArg
+	(SpeculationReason)(0),        // 101: mobula.v1.SpeculationReason
+	(*Block)(nil),                 // 102: mobula.v1.Block
+	(*CheckpointVersion)(nil),     // 103: mobula.v1.CheckpointVersion
+	(*Template)(nil),              // 104: mobula.v1.Template
+	(*ResolvedArg)(nil),           // 105: mobula.v1.ResolvedArg
 }
 var file_mobula_v1_session_proto_depIdxs = []int32{
 	1,   // 0: mobula.v1.Hello.role:type_name -> mobula.v1.Role
@@ -8855,82 +8946,83 @@ var file_mobula_v1_session_proto_depIdxs = []int32{
 	100, // 7: mobula.v1.Submit.ref_args:type_name -> mobula.v1.RefArg
 	20,  // 8: mobula.v1.Submit.attempts:type_name -> mobula.v1.TaskAttempts
 	73,  // 9: mobula.v1.Submit.origin:type_name -> mobula.v1.CallOrigin
-	2,   // 10: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
-	99,  // 11: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
-	6,   // 12: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
-	4,   // 13: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
-	7,   // 14: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
-	8,   // 15: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
-	43,  // 16: mobula.v1.Notice.owner:type_name -> mobula.v1.ObjectsAt
-	57,  // 17: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
-	58,  // 18: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
-	59,  // 19: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
-	61,  // 20: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
-	49,  // 21: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
-	50,  // 22: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
-	52,  // 23: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
-	53,  // 24: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
-	55,  // 25: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
-	47,  // 26: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
-	60,  // 27: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
-	48,  // 28: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
-	44,  // 29: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
-	42,  // 30: mobula.v1.Query.renew_holds:type_name -> mobula.v1.RenewHolds
-	101, // 31: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
-	33,  // 32: mobula.v1.Query.peer:type_name -> mobula.v1.PeerRequest
-	20,  // 33: mobula.v1.PeerRequest.announce_retry:type_name -> mobula.v1.TaskAttempts
-	37,  // 34: mobula.v1.PeerRequest.take_over:type_name -> mobula.v1.TakeOver
-	38,  // 35: mobula.v1.PeerRequest.replace_orphan:type_name -> mobula.v1.ReplaceOrphan
-	39,  // 36: mobula.v1.PeerRequest.summarize_holds:type_name -> mobula.v1.SummarizeHolds
-	34,  // 37: mobula.v1.PeerRequest.copy_checkpoint:type_name -> mobula.v1.CopyCheckpoint
-	35,  // 38: mobula.v1.PeerRequest.copy_program:type_name -> mobula.v1.CopyProgram
-	75,  // 39: mobula.v1.PeerRequest.check_callers:type_name -> mobula.v1.CheckCallers
-	102, // 40: mobula.v1.CopyCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
-	3,   // 41: mobula.v1.PeerAnswer.name_outcome:type_name -> mobula.v1.NameOutcome
-	76,  // 42: mobula.v1.PeerAnswer.callers:type_name -> mobula.v1.CallerStatus
-	46,  // 43: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
-	41,  // 44: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
-	90,  // 45: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
-	46,  // 46: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
-	9,   // 47: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
-	46,  // 48: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
-	51,  // 49: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
-	5,   // 50: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	91,  // 51: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
-	92,  // 52: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
-	93,  // 53: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
-	5,   // 54: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	10,  // 55: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	51,  // 56: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
-	11,  // 57: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
-	99,  // 58: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
-	63,  // 59: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
-	64,  // 60: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
-	94,  // 61: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
-	95,  // 62: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
-	54,  // 63: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
-	56,  // 64: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
-	96,  // 65: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
-	43,  // 66: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
-	45,  // 67: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
-	36,  // 68: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
-	103, // 69: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
-	99,  // 70: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
-	101, // 71: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
-	104, // 72: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
-	97,  // 73: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
-	104, // 74: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
-	74,  // 75: mobula.v1.CallOrigin.place:type_name -> mobula.v1.CallerPlace
-	73,  // 76: mobula.v1.CheckCallers.callers:type_name -> mobula.v1.CallOrigin
-	102, // 77: mobula.v1.Checkpoint.version:type_name -> mobula.v1.CheckpointVersion
-	82,  // 78: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
-	82,  // 79: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
-	99,  // 80: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	81,  // [81:81] is the sub-list for method output_type
-	81,  // [81:81] is the sub-list for method input_type
-	81,  // [81:81] is the sub-list for extension type_name
-	81,  // [81:81] is the sub-list for extension extendee
-	0,   // [0:81] is the sub-list for field type_name
+	101, // 10: mobula.v1.Submit.speculation:type_name -> mobula.v1.SpeculationReason
+	2,   // 11: mobula.v1.Vacancy.draining:type_name -> mobula.v1.Draining
+	99,  // 12: mobula.v1.Vacancy.refusal:type_name -> mobula.v1.ErrorValue
+	6,   // 13: mobula.v1.Location.op:type_name -> mobula.v1.Location.Op
+	4,   // 14: mobula.v1.Result.returned:type_name -> mobula.v1.CallReturn
+	7,   // 15: mobula.v1.Notice.kind:type_name -> mobula.v1.Notice.Kind
+	8,   // 16: mobula.v1.Notice.drain:type_name -> mobula.v1.Notice.Drain
+	43,  // 17: mobula.v1.Notice.owner:type_name -> mobula.v1.ObjectsAt
+	57,  // 18: mobula.v1.Query.get_actor:type_name -> mobula.v1.GetActor
+	58,  // 19: mobula.v1.Query.key_value:type_name -> mobula.v1.KeyValue
+	59,  // 20: mobula.v1.Query.resources:type_name -> mobula.v1.ResourcesQuery
+	61,  // 21: mobula.v1.Query.explain:type_name -> mobula.v1.ExplainTask
+	49,  // 22: mobula.v1.Query.state:type_name -> mobula.v1.StateCall
+	50,  // 23: mobula.v1.Query.create_placement_group:type_name -> mobula.v1.CreatePlacementGroup
+	52,  // 24: mobula.v1.Query.remove_placement_group:type_name -> mobula.v1.RemovePlacementGroup
+	53,  // 25: mobula.v1.Query.list_placement_groups:type_name -> mobula.v1.ListPlacementGroups
+	55,  // 26: mobula.v1.Query.list_named_actors:type_name -> mobula.v1.ListNamedActors
+	47,  // 27: mobula.v1.Query.served_module:type_name -> mobula.v1.ServedModule
+	60,  // 28: mobula.v1.Query.start_permit:type_name -> mobula.v1.StartPermit
+	48,  // 29: mobula.v1.Query.offer_code:type_name -> mobula.v1.OfferCode
+	44,  // 30: mobula.v1.Query.reborrow:type_name -> mobula.v1.Reborrow
+	42,  // 31: mobula.v1.Query.renew_holds:type_name -> mobula.v1.RenewHolds
+	102, // 32: mobula.v1.Query.copy_block:type_name -> mobula.v1.Block
+	33,  // 33: mobula.v1.Query.peer:type_name -> mobula.v1.PeerRequest
+	20,  // 34: mobula.v1.PeerRequest.announce_retry:type_name -> mobula.v1.TaskAttempts
+	37,  // 35: mobula.v1.PeerRequest.take_over:type_name -> mobula.v1.TakeOver
+	38,  // 36: mobula.v1.PeerRequest.replace_orphan:type_name -> mobula.v1.ReplaceOrphan
+	39,  // 37: mobula.v1.PeerRequest.summarize_holds:type_name -> mobula.v1.SummarizeHolds
+	34,  // 38: mobula.v1.PeerRequest.copy_checkpoint:type_name -> mobula.v1.CopyCheckpoint
+	35,  // 39: mobula.v1.PeerRequest.copy_program:type_name -> mobula.v1.CopyProgram
+	75,  // 40: mobula.v1.PeerRequest.check_callers:type_name -> mobula.v1.CheckCallers
+	103, // 41: mobula.v1.CopyCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
+	3,   // 42: mobula.v1.PeerAnswer.name_outcome:type_name -> mobula.v1.NameOutcome
+	76,  // 43: mobula.v1.PeerAnswer.callers:type_name -> mobula.v1.CallerStatus
+	46,  // 44: mobula.v1.TakeOver.lost:type_name -> mobula.v1.PeerAddress
+	41,  // 45: mobula.v1.HoldSummary.suspects:type_name -> mobula.v1.Suspect
+	90,  // 46: mobula.v1.HoldSummary.holders:type_name -> mobula.v1.HoldSummary.HoldersEntry
+	46,  // 47: mobula.v1.ObjectsAt.node:type_name -> mobula.v1.PeerAddress
+	9,   // 48: mobula.v1.ActorLocation.state:type_name -> mobula.v1.ActorLocation.State
+	46,  // 49: mobula.v1.ActorLocation.next:type_name -> mobula.v1.PeerAddress
+	51,  // 50: mobula.v1.CreatePlacementGroup.bundles:type_name -> mobula.v1.Bundle
+	5,   // 51: mobula.v1.CreatePlacementGroup.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	91,  // 52: mobula.v1.Bundle.resources:type_name -> mobula.v1.Bundle.ResourcesEntry
+	92,  // 53: mobula.v1.Bundle.label_selector:type_name -> mobula.v1.Bundle.LabelSelectorEntry
+	93,  // 54: mobula.v1.Bundle.node_resources:type_name -> mobula.v1.Bundle.NodeResourcesEntry
+	5,   // 55: mobula.v1.PlacementGroupInfo.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	10,  // 56: mobula.v1.PlacementGroupInfo.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	51,  // 57: mobula.v1.PlacementGroupInfo.bundles:type_name -> mobula.v1.Bundle
+	11,  // 58: mobula.v1.KeyValue.op:type_name -> mobula.v1.KeyValue.Op
+	99,  // 59: mobula.v1.Reply.error:type_name -> mobula.v1.ErrorValue
+	63,  // 60: mobula.v1.Reply.actor:type_name -> mobula.v1.ActorFound
+	64,  // 61: mobula.v1.Reply.entries:type_name -> mobula.v1.KeyValueEntry
+	94,  // 62: mobula.v1.Reply.total:type_name -> mobula.v1.Reply.TotalEntry
+	95,  // 63: mobula.v1.Reply.available:type_name -> mobula.v1.Reply.AvailableEntry
+	54,  // 64: mobula.v1.Reply.placement_groups:type_name -> mobula.v1.PlacementGroupInfo
+	56,  // 65: mobula.v1.Reply.named_actors:type_name -> mobula.v1.NamedActor
+	96,  // 66: mobula.v1.Reply.node_labels:type_name -> mobula.v1.Reply.NodeLabelsEntry
+	43,  // 67: mobula.v1.Reply.elsewhere:type_name -> mobula.v1.ObjectsAt
+	45,  // 68: mobula.v1.Reply.location:type_name -> mobula.v1.ActorLocation
+	36,  // 69: mobula.v1.Reply.peer:type_name -> mobula.v1.PeerAnswer
+	104, // 70: mobula.v1.ActorFound.template:type_name -> mobula.v1.Template
+	99,  // 71: mobula.v1.Grant.error:type_name -> mobula.v1.ErrorValue
+	102, // 72: mobula.v1.Freed.blocks:type_name -> mobula.v1.Block
+	105, // 73: mobula.v1.Execute.resolved:type_name -> mobula.v1.ResolvedArg
+	97,  // 74: mobula.v1.Execute.resources:type_name -> mobula.v1.Execute.ResourcesEntry
+	105, // 75: mobula.v1.Execute.checkpoint:type_name -> mobula.v1.ResolvedArg
+	74,  // 76: mobula.v1.CallOrigin.place:type_name -> mobula.v1.CallerPlace
+	73,  // 77: mobula.v1.CheckCallers.callers:type_name -> mobula.v1.CallOrigin
+	103, // 78: mobula.v1.Checkpoint.version:type_name -> mobula.v1.CheckpointVersion
+	82,  // 79: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
+	82,  // 80: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
+	99,  // 81: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
+	82,  // [82:82] is the sub-list for method output_type
+	82,  // [82:82] is the sub-list for method input_type
+	82,  // [82:82] is the sub-list for extension type_name
+	82,  // [82:82] is the sub-list for extension extendee
+	0,   // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }
@@ -8976,6 +9068,8 @@ func file_mobula_v1_session_proto_init() {
 		(*PeerRequest_CopyCheckpoint)(nil),
 		(*PeerRequest_CopyProgram)(nil),
 		(*PeerRequest_CheckCallers)(nil),
+		(*PeerRequest_CommitResults)(nil),
+		(*PeerRequest_SupersedeTask)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1748,8 +1748,10 @@ type TaskInfo struct {
 	LabelSelector map[string]string `protobuf:"bytes,33,rep,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The alternatives to label_selector, as in Options.
 	FallbackStrategy []string `protobuf:"bytes,34,rep,name=fallback_strategy,json=fallbackStrategy,proto3" json:"fallback_strategy,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Why its latest extra attempt was started, if it has had one. GetTaskResponse.failed_attempts has the attempts that were cancelled.
+	Speculation   SpeculationReason `protobuf:"varint,35,opt,name=speculation,proto3,enum=mobula.v1.SpeculationReason" json:"speculation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskInfo) Reset() {
@@ -1983,6 +1985,13 @@ func (x *TaskInfo) GetFallbackStrategy() []string {
 		return x.FallbackStrategy
 	}
 	return nil
+}
+
+func (x *TaskInfo) GetSpeculation() SpeculationReason {
+	if x != nil {
+		return x.Speculation
+	}
+	return SpeculationReason_SPECULATION_REASON_UNSPECIFIED
 }
 
 // WorkUse is what a task or an actor has used. The node samples its process and that process's subprocesses.
@@ -5782,7 +5791,7 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	" \x01(\fR\tclusterId\"\x11\n" +
 	"\x0fGetClockRequest\"+\n" +
 	"\x10GetClockResponse\x12\x17\n" +
-	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\x8a\n" +
+	"\aunix_ns\x18\x01 \x01(\x03R\x06unixNs\"\xca\n" +
 	"\n" +
 	"\bTaskInfo\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\fR\x06taskId\x12\x15\n" +
@@ -5818,7 +5827,8 @@ const file_mobula_v1_state_proto_rawDesc = "" +
 	"infeasible\x12$\n" +
 	"\x03use\x18  \x01(\v2\x12.mobula.v1.WorkUseR\x03use\x12M\n" +
 	"\x0elabel_selector\x18! \x03(\v2&.mobula.v1.TaskInfo.LabelSelectorEntryR\rlabelSelector\x12+\n" +
-	"\x11fallback_strategy\x18\" \x03(\tR\x10fallbackStrategy\x1a9\n" +
+	"\x11fallback_strategy\x18\" \x03(\tR\x10fallbackStrategy\x12>\n" +
+	"\vspeculation\x18# \x01(\x0e2\x1c.mobula.v1.SpeculationReasonR\vspeculation\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -6335,13 +6345,14 @@ var file_mobula_v1_state_proto_goTypes = []any{
 	(TemplateKind)(0),                   // 74: mobula.v1.TemplateKind
 	(ErrorKind)(0),                      // 75: mobula.v1.ErrorKind
 	(Language)(0),                       // 76: mobula.v1.Language
-	(*ActorRecord)(nil),                 // 77: mobula.v1.ActorRecord
-	(ActorStatus)(0),                    // 78: mobula.v1.ActorStatus
-	(*JobRecord)(nil),                   // 79: mobula.v1.JobRecord
-	(JobStatus)(0),                      // 80: mobula.v1.JobStatus
-	(Isolation)(0),                      // 81: mobula.v1.Isolation
-	(*PlacementGroupInfo)(nil),          // 82: mobula.v1.PlacementGroupInfo
-	(PlacementGroupInfo_State)(0),       // 83: mobula.v1.PlacementGroupInfo.State
+	(SpeculationReason)(0),              // 77: mobula.v1.SpeculationReason
+	(*ActorRecord)(nil),                 // 78: mobula.v1.ActorRecord
+	(ActorStatus)(0),                    // 79: mobula.v1.ActorStatus
+	(*JobRecord)(nil),                   // 80: mobula.v1.JobRecord
+	(JobStatus)(0),                      // 81: mobula.v1.JobStatus
+	(Isolation)(0),                      // 82: mobula.v1.Isolation
+	(*PlacementGroupInfo)(nil),          // 83: mobula.v1.PlacementGroupInfo
+	(PlacementGroupInfo_State)(0),       // 84: mobula.v1.PlacementGroupInfo.State
 }
 var file_mobula_v1_state_proto_depIdxs = []int32{
 	12, // 0: mobula.v1.Coverage.missing:type_name -> mobula.v1.MissingNode
@@ -6361,109 +6372,110 @@ var file_mobula_v1_state_proto_depIdxs = []int32{
 	68, // 14: mobula.v1.TaskInfo.resources:type_name -> mobula.v1.TaskInfo.ResourcesEntry
 	24, // 15: mobula.v1.TaskInfo.use:type_name -> mobula.v1.WorkUse
 	69, // 16: mobula.v1.TaskInfo.label_selector:type_name -> mobula.v1.TaskInfo.LabelSelectorEntry
-	1,  // 17: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
-	0,  // 18: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
-	23, // 19: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
-	11, // 20: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 21: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
-	74, // 22: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
-	1,  // 23: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
-	29, // 24: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
-	11, // 25: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
-	77, // 26: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
-	70, // 27: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
-	71, // 28: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
-	24, // 29: mobula.v1.ActorInfo.use:type_name -> mobula.v1.WorkUse
-	72, // 30: mobula.v1.ActorInfo.label_selector:type_name -> mobula.v1.ActorInfo.LabelSelectorEntry
-	78, // 31: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
-	0,  // 32: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
-	31, // 33: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
-	11, // 34: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
-	2,  // 35: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
-	34, // 36: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
-	2,  // 37: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
-	0,  // 38: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
-	35, // 39: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
-	11, // 40: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 41: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
-	15, // 42: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
-	11, // 43: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
-	79, // 44: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
-	80, // 45: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
-	0,  // 46: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
-	40, // 47: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
-	11, // 48: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
-	3,  // 49: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
-	76, // 50: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
-	81, // 51: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
-	4,  // 52: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
-	25, // 53: mobula.v1.WorkerInfo.running:type_name -> mobula.v1.RunningWork
-	3,  // 54: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
-	0,  // 55: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
-	43, // 56: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
-	11, // 57: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
-	82, // 58: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
-	83, // 59: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
-	0,  // 60: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
-	46, // 61: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
-	11, // 62: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
-	5,  // 63: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
-	0,  // 64: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
-	49, // 65: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
-	11, // 66: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
-	6,  // 67: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
-	7,  // 68: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
-	8,  // 69: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
-	0,  // 70: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
-	52, // 71: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
-	11, // 72: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
-	0,  // 73: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
-	55, // 74: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
-	11, // 75: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
-	9,  // 76: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
-	0,  // 77: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
-	0,  // 78: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
-	62, // 79: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
-	10, // 80: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
-	19, // 81: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
-	21, // 82: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
-	26, // 83: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
-	28, // 84: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
-	32, // 85: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
-	36, // 86: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
-	38, // 87: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
-	41, // 88: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
-	44, // 89: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
-	47, // 90: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
-	50, // 91: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
-	53, // 92: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
-	56, // 93: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
-	58, // 94: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
-	60, // 95: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
-	63, // 96: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
-	65, // 97: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
-	20, // 98: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
-	22, // 99: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
-	27, // 100: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
-	30, // 101: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
-	33, // 102: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
-	37, // 103: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
-	39, // 104: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
-	42, // 105: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
-	45, // 106: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
-	48, // 107: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
-	51, // 108: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
-	54, // 109: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
-	57, // 110: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
-	59, // 111: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
-	61, // 112: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
-	64, // 113: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
-	66, // 114: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
-	98, // [98:115] is the sub-list for method output_type
-	81, // [81:98] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	77, // 17: mobula.v1.TaskInfo.speculation:type_name -> mobula.v1.SpeculationReason
+	1,  // 18: mobula.v1.ListTasksRequest.state:type_name -> mobula.v1.TaskState
+	0,  // 19: mobula.v1.ListTasksRequest.scope:type_name -> mobula.v1.Scope
+	23, // 20: mobula.v1.ListTasksResponse.tasks:type_name -> mobula.v1.TaskInfo
+	11, // 21: mobula.v1.ListTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 22: mobula.v1.SummarizeTasksRequest.scope:type_name -> mobula.v1.Scope
+	74, // 23: mobula.v1.TaskSummary.kind:type_name -> mobula.v1.TemplateKind
+	1,  // 24: mobula.v1.TaskSummary.state:type_name -> mobula.v1.TaskState
+	29, // 25: mobula.v1.SummarizeTasksResponse.rows:type_name -> mobula.v1.TaskSummary
+	11, // 26: mobula.v1.SummarizeTasksResponse.coverage:type_name -> mobula.v1.Coverage
+	78, // 27: mobula.v1.ActorInfo.record:type_name -> mobula.v1.ActorRecord
+	70, // 28: mobula.v1.ActorInfo.labels:type_name -> mobula.v1.ActorInfo.LabelsEntry
+	71, // 29: mobula.v1.ActorInfo.resources:type_name -> mobula.v1.ActorInfo.ResourcesEntry
+	24, // 30: mobula.v1.ActorInfo.use:type_name -> mobula.v1.WorkUse
+	72, // 31: mobula.v1.ActorInfo.label_selector:type_name -> mobula.v1.ActorInfo.LabelSelectorEntry
+	79, // 32: mobula.v1.ListActorsRequest.status:type_name -> mobula.v1.ActorStatus
+	0,  // 33: mobula.v1.ListActorsRequest.scope:type_name -> mobula.v1.Scope
+	31, // 34: mobula.v1.ListActorsResponse.actors:type_name -> mobula.v1.ActorInfo
+	11, // 35: mobula.v1.ListActorsResponse.coverage:type_name -> mobula.v1.Coverage
+	2,  // 36: mobula.v1.ObjectInfo.state:type_name -> mobula.v1.ObjectState
+	34, // 37: mobula.v1.ObjectInfo.holders:type_name -> mobula.v1.ObjectHolder
+	2,  // 38: mobula.v1.ListObjectsRequest.state:type_name -> mobula.v1.ObjectState
+	0,  // 39: mobula.v1.ListObjectsRequest.scope:type_name -> mobula.v1.Scope
+	35, // 40: mobula.v1.ListObjectsResponse.objects:type_name -> mobula.v1.ObjectInfo
+	11, // 41: mobula.v1.ListObjectsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 42: mobula.v1.ListNodesRequest.scope:type_name -> mobula.v1.Scope
+	15, // 43: mobula.v1.ListNodesResponse.nodes:type_name -> mobula.v1.NodeInfo
+	11, // 44: mobula.v1.ListNodesResponse.coverage:type_name -> mobula.v1.Coverage
+	80, // 45: mobula.v1.JobInfo.record:type_name -> mobula.v1.JobRecord
+	81, // 46: mobula.v1.ListJobsRequest.status:type_name -> mobula.v1.JobStatus
+	0,  // 47: mobula.v1.ListJobsRequest.scope:type_name -> mobula.v1.Scope
+	40, // 48: mobula.v1.ListJobsResponse.jobs:type_name -> mobula.v1.JobInfo
+	11, // 49: mobula.v1.ListJobsResponse.coverage:type_name -> mobula.v1.Coverage
+	3,  // 50: mobula.v1.WorkerInfo.state:type_name -> mobula.v1.WorkerState
+	76, // 51: mobula.v1.WorkerInfo.language:type_name -> mobula.v1.Language
+	82, // 52: mobula.v1.WorkerInfo.isolation:type_name -> mobula.v1.Isolation
+	4,  // 53: mobula.v1.WorkerInfo.exit_type:type_name -> mobula.v1.ExitType
+	25, // 54: mobula.v1.WorkerInfo.running:type_name -> mobula.v1.RunningWork
+	3,  // 55: mobula.v1.ListWorkersRequest.state:type_name -> mobula.v1.WorkerState
+	0,  // 56: mobula.v1.ListWorkersRequest.scope:type_name -> mobula.v1.Scope
+	43, // 57: mobula.v1.ListWorkersResponse.workers:type_name -> mobula.v1.WorkerInfo
+	11, // 58: mobula.v1.ListWorkersResponse.coverage:type_name -> mobula.v1.Coverage
+	83, // 59: mobula.v1.PlacementGroupRow.info:type_name -> mobula.v1.PlacementGroupInfo
+	84, // 60: mobula.v1.ListPlacementGroupsRequest.state:type_name -> mobula.v1.PlacementGroupInfo.State
+	0,  // 61: mobula.v1.ListPlacementGroupsRequest.scope:type_name -> mobula.v1.Scope
+	46, // 62: mobula.v1.ListPlacementGroupsResponse.groups:type_name -> mobula.v1.PlacementGroupRow
+	11, // 63: mobula.v1.ListPlacementGroupsResponse.coverage:type_name -> mobula.v1.Coverage
+	5,  // 64: mobula.v1.RuntimeEnvInfo.state:type_name -> mobula.v1.RuntimeEnvState
+	0,  // 65: mobula.v1.ListRuntimeEnvsRequest.scope:type_name -> mobula.v1.Scope
+	49, // 66: mobula.v1.ListRuntimeEnvsResponse.runtime_envs:type_name -> mobula.v1.RuntimeEnvInfo
+	11, // 67: mobula.v1.ListRuntimeEnvsResponse.coverage:type_name -> mobula.v1.Coverage
+	6,  // 68: mobula.v1.EventInfo.source:type_name -> mobula.v1.EventSource
+	7,  // 69: mobula.v1.EventInfo.severity:type_name -> mobula.v1.EventSeverity
+	8,  // 70: mobula.v1.EventInfo.kind:type_name -> mobula.v1.EventKind
+	0,  // 71: mobula.v1.ListEventsRequest.scope:type_name -> mobula.v1.Scope
+	52, // 72: mobula.v1.ListEventsResponse.events:type_name -> mobula.v1.EventInfo
+	11, // 73: mobula.v1.ListEventsResponse.coverage:type_name -> mobula.v1.Coverage
+	0,  // 74: mobula.v1.ListLogsRequest.scope:type_name -> mobula.v1.Scope
+	55, // 75: mobula.v1.ListLogsResponse.files:type_name -> mobula.v1.LogFile
+	11, // 76: mobula.v1.ListLogsResponse.coverage:type_name -> mobula.v1.Coverage
+	9,  // 77: mobula.v1.ReadLogRequest.stream:type_name -> mobula.v1.LogStream
+	0,  // 78: mobula.v1.ReadLogRequest.scope:type_name -> mobula.v1.Scope
+	0,  // 79: mobula.v1.ExplainRequest.scope:type_name -> mobula.v1.Scope
+	62, // 80: mobula.v1.ExplainResponse.steps:type_name -> mobula.v1.ExplanationStep
+	10, // 81: mobula.v1.ExplanationStep.reason:type_name -> mobula.v1.WaitReason
+	19, // 82: mobula.v1.NodeService.GetStatus:input_type -> mobula.v1.GetStatusRequest
+	21, // 83: mobula.v1.NodeService.GetClock:input_type -> mobula.v1.GetClockRequest
+	26, // 84: mobula.v1.NodeService.ListTasks:input_type -> mobula.v1.ListTasksRequest
+	28, // 85: mobula.v1.NodeService.SummarizeTasks:input_type -> mobula.v1.SummarizeTasksRequest
+	32, // 86: mobula.v1.NodeService.ListActors:input_type -> mobula.v1.ListActorsRequest
+	36, // 87: mobula.v1.NodeService.ListObjects:input_type -> mobula.v1.ListObjectsRequest
+	38, // 88: mobula.v1.NodeService.ListNodes:input_type -> mobula.v1.ListNodesRequest
+	41, // 89: mobula.v1.NodeService.ListJobs:input_type -> mobula.v1.ListJobsRequest
+	44, // 90: mobula.v1.NodeService.ListWorkers:input_type -> mobula.v1.ListWorkersRequest
+	47, // 91: mobula.v1.NodeService.ListPlacementGroups:input_type -> mobula.v1.ListPlacementGroupsRequest
+	50, // 92: mobula.v1.NodeService.ListRuntimeEnvs:input_type -> mobula.v1.ListRuntimeEnvsRequest
+	53, // 93: mobula.v1.NodeService.ListEvents:input_type -> mobula.v1.ListEventsRequest
+	56, // 94: mobula.v1.NodeService.ListLogs:input_type -> mobula.v1.ListLogsRequest
+	58, // 95: mobula.v1.NodeService.ReadLog:input_type -> mobula.v1.ReadLogRequest
+	60, // 96: mobula.v1.NodeService.Explain:input_type -> mobula.v1.ExplainRequest
+	63, // 97: mobula.v1.NodeService.Drain:input_type -> mobula.v1.DrainRequest
+	65, // 98: mobula.v1.NodeService.Shutdown:input_type -> mobula.v1.ShutdownRequest
+	20, // 99: mobula.v1.NodeService.GetStatus:output_type -> mobula.v1.GetStatusResponse
+	22, // 100: mobula.v1.NodeService.GetClock:output_type -> mobula.v1.GetClockResponse
+	27, // 101: mobula.v1.NodeService.ListTasks:output_type -> mobula.v1.ListTasksResponse
+	30, // 102: mobula.v1.NodeService.SummarizeTasks:output_type -> mobula.v1.SummarizeTasksResponse
+	33, // 103: mobula.v1.NodeService.ListActors:output_type -> mobula.v1.ListActorsResponse
+	37, // 104: mobula.v1.NodeService.ListObjects:output_type -> mobula.v1.ListObjectsResponse
+	39, // 105: mobula.v1.NodeService.ListNodes:output_type -> mobula.v1.ListNodesResponse
+	42, // 106: mobula.v1.NodeService.ListJobs:output_type -> mobula.v1.ListJobsResponse
+	45, // 107: mobula.v1.NodeService.ListWorkers:output_type -> mobula.v1.ListWorkersResponse
+	48, // 108: mobula.v1.NodeService.ListPlacementGroups:output_type -> mobula.v1.ListPlacementGroupsResponse
+	51, // 109: mobula.v1.NodeService.ListRuntimeEnvs:output_type -> mobula.v1.ListRuntimeEnvsResponse
+	54, // 110: mobula.v1.NodeService.ListEvents:output_type -> mobula.v1.ListEventsResponse
+	57, // 111: mobula.v1.NodeService.ListLogs:output_type -> mobula.v1.ListLogsResponse
+	59, // 112: mobula.v1.NodeService.ReadLog:output_type -> mobula.v1.ReadLogResponse
+	61, // 113: mobula.v1.NodeService.Explain:output_type -> mobula.v1.ExplainResponse
+	64, // 114: mobula.v1.NodeService.Drain:output_type -> mobula.v1.DrainResponse
+	66, // 115: mobula.v1.NodeService.Shutdown:output_type -> mobula.v1.ShutdownResponse
+	99, // [99:116] is the sub-list for method output_type
+	82, // [82:99] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_state_proto_init() }

@@ -186,6 +186,59 @@ func (Lifetime) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_task_proto_rawDescGZIP(), []int{2}
 }
 
+// SpeculationReason says why an extra attempt of a task was started beside an earlier one.
+type SpeculationReason int32
+
+const (
+	// No extra attempt was started.
+	SpeculationReason_SPECULATION_REASON_UNSPECIFIED SpeculationReason = 0
+	// The node of the earlier attempt was silent.
+	SpeculationReason_SPECULATION_REASON_SILENT_NODE SpeculationReason = 1
+	// The earlier attempt had run much longer than other tasks of its function.
+	SpeculationReason_SPECULATION_REASON_SLOW_ATTEMPT SpeculationReason = 2
+)
+
+// Enum value maps for SpeculationReason.
+var (
+	SpeculationReason_name = map[int32]string{
+		0: "SPECULATION_REASON_UNSPECIFIED",
+		1: "SPECULATION_REASON_SILENT_NODE",
+		2: "SPECULATION_REASON_SLOW_ATTEMPT",
+	}
+	SpeculationReason_value = map[string]int32{
+		"SPECULATION_REASON_UNSPECIFIED":  0,
+		"SPECULATION_REASON_SILENT_NODE":  1,
+		"SPECULATION_REASON_SLOW_ATTEMPT": 2,
+	}
+)
+
+func (x SpeculationReason) Enum() *SpeculationReason {
+	p := new(SpeculationReason)
+	*p = x
+	return p
+}
+
+func (x SpeculationReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SpeculationReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_task_proto_enumTypes[3].Descriptor()
+}
+
+func (SpeculationReason) Type() protoreflect.EnumType {
+	return &file_mobula_v1_task_proto_enumTypes[3]
+}
+
+func (x SpeculationReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SpeculationReason.Descriptor instead.
+func (SpeculationReason) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_task_proto_rawDescGZIP(), []int{3}
+}
+
 // TemplateKind says what kind of task a template describes.
 type TemplateKind int32
 
@@ -227,11 +280,11 @@ func (x TemplateKind) String() string {
 }
 
 func (TemplateKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_mobula_v1_task_proto_enumTypes[3].Descriptor()
+	return file_mobula_v1_task_proto_enumTypes[4].Descriptor()
 }
 
 func (TemplateKind) Type() protoreflect.EnumType {
-	return &file_mobula_v1_task_proto_enumTypes[3]
+	return &file_mobula_v1_task_proto_enumTypes[4]
 }
 
 func (x TemplateKind) Number() protoreflect.EnumNumber {
@@ -240,7 +293,7 @@ func (x TemplateKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TemplateKind.Descriptor instead.
 func (TemplateKind) EnumDescriptor() ([]byte, []int) {
-	return file_mobula_v1_task_proto_rawDescGZIP(), []int{3}
+	return file_mobula_v1_task_proto_rawDescGZIP(), []int{4}
 }
 
 // SchedulingStrategy says where a task or an actor may run.
@@ -451,9 +504,12 @@ type Options struct {
 	Replace bool `protobuf:"varint,39,opt,name=replace,proto3" json:"replace,omitempty"`
 	// The most private memory that the process of a task or an actor may have, with its subprocesses, in bytes; 0 means
 	// no limit. The work gets a new process, which is killed above the limit. See Welcome.memory_limits.
-	MemoryLimit   int64 `protobuf:"varint,43,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MemoryLimit int64 `protobuf:"varint,43,opt,name=memory_limit,json=memoryLimit,proto3" json:"memory_limit,omitempty"`
+	// How many extra attempts of a function may start while an earlier attempt may still run; 0 means none. The default is
+	// Hello.speculative_attempts. See Welcome.speculation.
+	SpeculativeAttempts *int32 `protobuf:"varint,44,opt,name=speculative_attempts,json=speculativeAttempts,proto3,oneof" json:"speculative_attempts,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Options) Reset() {
@@ -762,6 +818,13 @@ func (x *Options) GetReplace() bool {
 func (x *Options) GetMemoryLimit() int64 {
 	if x != nil {
 		return x.MemoryLimit
+	}
+	return 0
+}
+
+func (x *Options) GetSpeculativeAttempts() int32 {
+	if x != nil && x.SpeculativeAttempts != nil {
+		return *x.SpeculativeAttempts
 	}
 	return 0
 }
@@ -1360,7 +1423,7 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\tSoftEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x06\n" +
-	"\x04kind\"\xc4\x11\n" +
+	"\x04kind\"\x95\x12\n" +
 	"\aOptions\x12\x1e\n" +
 	"\bnum_cpus\x18\x01 \x01(\x03H\x00R\anumCpus\x88\x01\x01\x12\x1e\n" +
 	"\bnum_gpus\x18\x02 \x01(\x03H\x01R\anumGpus\x88\x01\x01\x12\x1b\n" +
@@ -1405,7 +1468,9 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\x12retry_delay_max_ns\x18% \x01(\x03R\x0fretryDelayMaxNs\x12\x18\n" +
 	"\adurable\x18& \x01(\bR\adurable\x12\x18\n" +
 	"\areplace\x18' \x01(\bR\areplace\x12!\n" +
-	"\fmemory_limit\x18+ \x01(\x03R\vmemoryLimit\x1a<\n" +
+	"\fmemory_limit\x18+ \x01(\x03R\vmemoryLimit\x126\n" +
+	"\x14speculative_attempts\x18, \x01(\x05H\n" +
+	"R\x13speculativeAttempts\x88\x01\x01\x1a<\n" +
 	"\x0eResourcesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a@\n" +
@@ -1430,7 +1495,8 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\x11_max_task_retriesB\x14\n" +
 	"\x12_max_pending_callsB\v\n" +
 	"\t_priorityB\x11\n" +
-	"\x0f_retry_delay_ns\"\xbf\x04\n" +
+	"\x0f_retry_delay_nsB\x17\n" +
+	"\x15_speculative_attempts\"\xbf\x04\n" +
 	"\bTemplate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.mobula.v1.TemplateKindR\x04kind\x12\x12\n" +
@@ -1482,7 +1548,11 @@ const file_mobula_v1_task_proto_rawDesc = "" +
 	"\bLifetime\x12\x18\n" +
 	"\x14LIFETIME_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15LIFETIME_NON_DETACHED\x10\x01\x12\x15\n" +
-	"\x11LIFETIME_DETACHED\x10\x02*|\n" +
+	"\x11LIFETIME_DETACHED\x10\x02*\x80\x01\n" +
+	"\x11SpeculationReason\x12\"\n" +
+	"\x1eSPECULATION_REASON_UNSPECIFIED\x10\x00\x12\"\n" +
+	"\x1eSPECULATION_REASON_SILENT_NODE\x10\x01\x12#\n" +
+	"\x1fSPECULATION_REASON_SLOW_ATTEMPT\x10\x02*|\n" +
 	"\fTemplateKind\x12\x1d\n" +
 	"\x19TEMPLATE_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16TEMPLATE_KIND_FUNCTION\x10\x01\x12\x17\n" +
@@ -1501,48 +1571,49 @@ func file_mobula_v1_task_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_task_proto_rawDescData
 }
 
-var file_mobula_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_mobula_v1_task_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_mobula_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_mobula_v1_task_proto_goTypes = []any{
 	(Language)(0),                             // 0: mobula.v1.Language
 	(Isolation)(0),                            // 1: mobula.v1.Isolation
 	(Lifetime)(0),                             // 2: mobula.v1.Lifetime
-	(TemplateKind)(0),                         // 3: mobula.v1.TemplateKind
-	(*SchedulingStrategy)(nil),                // 4: mobula.v1.SchedulingStrategy
-	(*Options)(nil),                           // 5: mobula.v1.Options
-	(*Template)(nil),                          // 6: mobula.v1.Template
-	(*RefArg)(nil),                            // 7: mobula.v1.RefArg
-	(*CheckpointVersion)(nil),                 // 8: mobula.v1.CheckpointVersion
-	(*ResolvedArg)(nil),                       // 9: mobula.v1.ResolvedArg
-	(*SchedulingStrategy_NodeAffinity)(nil),   // 10: mobula.v1.SchedulingStrategy.NodeAffinity
-	(*SchedulingStrategy_PlacementGroup)(nil), // 11: mobula.v1.SchedulingStrategy.PlacementGroup
-	(*SchedulingStrategy_NodeLabels)(nil),     // 12: mobula.v1.SchedulingStrategy.NodeLabels
-	nil,                                       // 13: mobula.v1.SchedulingStrategy.NodeLabels.HardEntry
-	nil,                                       // 14: mobula.v1.SchedulingStrategy.NodeLabels.SoftEntry
-	nil,                                       // 15: mobula.v1.Options.ResourcesEntry
-	nil,                                       // 16: mobula.v1.Options.LabelSelectorEntry
-	nil,                                       // 17: mobula.v1.Options.ConcurrencyGroupsEntry
-	nil,                                       // 18: mobula.v1.Options.EnvEntry
-	nil,                                       // 19: mobula.v1.Options.LabelsEntry
+	(SpeculationReason)(0),                    // 3: mobula.v1.SpeculationReason
+	(TemplateKind)(0),                         // 4: mobula.v1.TemplateKind
+	(*SchedulingStrategy)(nil),                // 5: mobula.v1.SchedulingStrategy
+	(*Options)(nil),                           // 6: mobula.v1.Options
+	(*Template)(nil),                          // 7: mobula.v1.Template
+	(*RefArg)(nil),                            // 8: mobula.v1.RefArg
+	(*CheckpointVersion)(nil),                 // 9: mobula.v1.CheckpointVersion
+	(*ResolvedArg)(nil),                       // 10: mobula.v1.ResolvedArg
+	(*SchedulingStrategy_NodeAffinity)(nil),   // 11: mobula.v1.SchedulingStrategy.NodeAffinity
+	(*SchedulingStrategy_PlacementGroup)(nil), // 12: mobula.v1.SchedulingStrategy.PlacementGroup
+	(*SchedulingStrategy_NodeLabels)(nil),     // 13: mobula.v1.SchedulingStrategy.NodeLabels
+	nil,                                       // 14: mobula.v1.SchedulingStrategy.NodeLabels.HardEntry
+	nil,                                       // 15: mobula.v1.SchedulingStrategy.NodeLabels.SoftEntry
+	nil,                                       // 16: mobula.v1.Options.ResourcesEntry
+	nil,                                       // 17: mobula.v1.Options.LabelSelectorEntry
+	nil,                                       // 18: mobula.v1.Options.ConcurrencyGroupsEntry
+	nil,                                       // 19: mobula.v1.Options.EnvEntry
+	nil,                                       // 20: mobula.v1.Options.LabelsEntry
 }
 var file_mobula_v1_task_proto_depIdxs = []int32{
-	10, // 0: mobula.v1.SchedulingStrategy.node_affinity:type_name -> mobula.v1.SchedulingStrategy.NodeAffinity
-	11, // 1: mobula.v1.SchedulingStrategy.placement_group:type_name -> mobula.v1.SchedulingStrategy.PlacementGroup
-	12, // 2: mobula.v1.SchedulingStrategy.node_labels:type_name -> mobula.v1.SchedulingStrategy.NodeLabels
-	15, // 3: mobula.v1.Options.resources:type_name -> mobula.v1.Options.ResourcesEntry
-	16, // 4: mobula.v1.Options.label_selector:type_name -> mobula.v1.Options.LabelSelectorEntry
-	4,  // 5: mobula.v1.Options.scheduling_strategy:type_name -> mobula.v1.SchedulingStrategy
-	17, // 6: mobula.v1.Options.concurrency_groups:type_name -> mobula.v1.Options.ConcurrencyGroupsEntry
+	11, // 0: mobula.v1.SchedulingStrategy.node_affinity:type_name -> mobula.v1.SchedulingStrategy.NodeAffinity
+	12, // 1: mobula.v1.SchedulingStrategy.placement_group:type_name -> mobula.v1.SchedulingStrategy.PlacementGroup
+	13, // 2: mobula.v1.SchedulingStrategy.node_labels:type_name -> mobula.v1.SchedulingStrategy.NodeLabels
+	16, // 3: mobula.v1.Options.resources:type_name -> mobula.v1.Options.ResourcesEntry
+	17, // 4: mobula.v1.Options.label_selector:type_name -> mobula.v1.Options.LabelSelectorEntry
+	5,  // 5: mobula.v1.Options.scheduling_strategy:type_name -> mobula.v1.SchedulingStrategy
+	18, // 6: mobula.v1.Options.concurrency_groups:type_name -> mobula.v1.Options.ConcurrencyGroupsEntry
 	2,  // 7: mobula.v1.Options.lifetime:type_name -> mobula.v1.Lifetime
-	18, // 8: mobula.v1.Options.env:type_name -> mobula.v1.Options.EnvEntry
+	19, // 8: mobula.v1.Options.env:type_name -> mobula.v1.Options.EnvEntry
 	1,  // 9: mobula.v1.Options.isolation:type_name -> mobula.v1.Isolation
-	19, // 10: mobula.v1.Options.labels:type_name -> mobula.v1.Options.LabelsEntry
-	3,  // 11: mobula.v1.Template.kind:type_name -> mobula.v1.TemplateKind
+	20, // 10: mobula.v1.Options.labels:type_name -> mobula.v1.Options.LabelsEntry
+	4,  // 11: mobula.v1.Template.kind:type_name -> mobula.v1.TemplateKind
 	0,  // 12: mobula.v1.Template.language:type_name -> mobula.v1.Language
-	5,  // 13: mobula.v1.Template.options:type_name -> mobula.v1.Options
-	8,  // 14: mobula.v1.RefArg.checkpoint_version:type_name -> mobula.v1.CheckpointVersion
-	13, // 15: mobula.v1.SchedulingStrategy.NodeLabels.hard:type_name -> mobula.v1.SchedulingStrategy.NodeLabels.HardEntry
-	14, // 16: mobula.v1.SchedulingStrategy.NodeLabels.soft:type_name -> mobula.v1.SchedulingStrategy.NodeLabels.SoftEntry
+	6,  // 13: mobula.v1.Template.options:type_name -> mobula.v1.Options
+	9,  // 14: mobula.v1.RefArg.checkpoint_version:type_name -> mobula.v1.CheckpointVersion
+	14, // 15: mobula.v1.SchedulingStrategy.NodeLabels.hard:type_name -> mobula.v1.SchedulingStrategy.NodeLabels.HardEntry
+	15, // 16: mobula.v1.SchedulingStrategy.NodeLabels.soft:type_name -> mobula.v1.SchedulingStrategy.NodeLabels.SoftEntry
 	17, // [17:17] is the sub-list for method output_type
 	17, // [17:17] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
@@ -1567,7 +1638,7 @@ func file_mobula_v1_task_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_task_proto_rawDesc), len(file_mobula_v1_task_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,

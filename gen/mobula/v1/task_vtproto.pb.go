@@ -353,6 +353,13 @@ func (m *Options) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SpeculativeAttempts != nil {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(*m.SpeculativeAttempts))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0xe0
+	}
 	if m.MemoryLimit != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MemoryLimit))
 		i--
@@ -1344,6 +1351,9 @@ func (m *Options) SizeVT() (n int) {
 	}
 	if m.MemoryLimit != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.MemoryLimit))
+	}
+	if m.SpeculativeAttempts != nil {
+		n += 2 + protohelpers.SizeOfVarint(uint64(*m.SpeculativeAttempts))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3639,6 +3649,26 @@ func (m *Options) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 44:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SpeculativeAttempts", wireType)
+			}
+			var v int32
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.SpeculativeAttempts = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -6777,6 +6807,26 @@ func (m *Options) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 44:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SpeculativeAttempts", wireType)
+			}
+			var v int32
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.SpeculativeAttempts = &v
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

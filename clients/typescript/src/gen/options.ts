@@ -31,7 +31,8 @@ export type NumberName =
   | "priority"
   | "retryDelayMs"
   | "retryDelayMaxMs"
-  | "timeLimitMs";
+  | "timeLimitMs"
+  | "speculativeAttempts";
 
 export const NUMBERS: readonly NumberOption[] = [
   {
@@ -192,5 +193,17 @@ export const NUMBERS: readonly NumberOption[] = [
     range: "positive and at most 365 days",
     field: "timeLimitNs",
     flag: "timeOptions",
+  },
+  {
+    name: "speculativeAttempts",
+    schemaName: "speculative_attempts",
+    nodeName: "speculative_attempts",
+    unit: "integer",
+    min: 0,
+    max: 10,
+    zeroIsDefault: false,
+    range: "an integer from 0 to 10",
+    field: "speculativeAttempts",
+    flag: "speculation",
   },
 ];

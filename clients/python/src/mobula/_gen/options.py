@@ -197,5 +197,16 @@ NUMBERS = {
         field="time_limit_ns",
         flag="time_options",
     ),
+    "speculative_attempts": Number(
+        schema_name="speculative_attempts",
+        on=("task",),
+        unit="integer",
+        least=0,
+        most=10,
+        zero_is_default=False,
+        range="an integer from 0 to 10",
+        field="speculative_attempts",
+        flag="speculation",
+    ),
 }
 """The options by their keywords."""

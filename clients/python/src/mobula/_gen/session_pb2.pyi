@@ -164,7 +164,7 @@ class FunctionInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fingerprint: _Optional[int] = ..., signature: _Optional[str] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "epoch", "closed_link_ids", "uses_permits", "reports_starts", "cleans_up", "time_options", "priority", "reconnects", "may_move", "previous", "no_descriptors", "for_calls", "connection", "lacks_executable", "driver_node_epoch", "driver_pid")
+    __slots__ = ("protocol_version", "build", "role", "secret", "pid", "language", "language_version", "program", "namespace", "functions", "result_credit_bytes", "has_executable", "worker_args", "working_dir", "worker_env", "worker_id", "owns_node", "wants_logs", "reads_files", "unpins", "job_id", "address", "sends_executable", "executable_hash", "driver_node_id", "driver_node_address", "replaces_home", "locates", "link_id", "epoch", "closed_link_ids", "uses_permits", "reports_starts", "cleans_up", "time_options", "priority", "speculative_attempts", "reconnects", "may_move", "previous", "no_descriptors", "for_calls", "connection", "lacks_executable", "driver_node_epoch", "driver_pid")
     class WorkerEnvEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -208,6 +208,7 @@ class Hello(_message.Message):
     CLEANS_UP_FIELD_NUMBER: _ClassVar[int]
     TIME_OPTIONS_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    SPECULATIVE_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     RECONNECTS_FIELD_NUMBER: _ClassVar[int]
     MAY_MOVE_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_FIELD_NUMBER: _ClassVar[int]
@@ -253,6 +254,7 @@ class Hello(_message.Message):
     cleans_up: bool
     time_options: bool
     priority: int
+    speculative_attempts: int
     reconnects: bool
     may_move: bool
     previous: bytes
@@ -262,7 +264,7 @@ class Hello(_message.Message):
     lacks_executable: bool
     driver_node_epoch: int
     driver_pid: int
-    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., epoch: _Optional[int] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., reports_starts: bool = ..., cleans_up: bool = ..., time_options: bool = ..., priority: _Optional[int] = ..., reconnects: bool = ..., may_move: bool = ..., previous: _Optional[bytes] = ..., no_descriptors: bool = ..., for_calls: bool = ..., connection: _Optional[int] = ..., lacks_executable: bool = ..., driver_node_epoch: _Optional[int] = ..., driver_pid: _Optional[int] = ...) -> None: ...
+    def __init__(self, protocol_version: _Optional[int] = ..., build: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., secret: _Optional[bytes] = ..., pid: _Optional[int] = ..., language: _Optional[_Union[_task_pb2.Language, str]] = ..., language_version: _Optional[str] = ..., program: _Optional[str] = ..., namespace: _Optional[str] = ..., functions: _Optional[_Iterable[_Union[FunctionInfo, _Mapping]]] = ..., result_credit_bytes: _Optional[int] = ..., has_executable: bool = ..., worker_args: _Optional[_Iterable[str]] = ..., working_dir: _Optional[str] = ..., worker_env: _Optional[_Mapping[str, str]] = ..., worker_id: _Optional[bytes] = ..., owns_node: bool = ..., wants_logs: bool = ..., reads_files: bool = ..., unpins: bool = ..., job_id: _Optional[bytes] = ..., address: _Optional[str] = ..., sends_executable: bool = ..., executable_hash: _Optional[bytes] = ..., driver_node_id: _Optional[bytes] = ..., driver_node_address: _Optional[str] = ..., replaces_home: bool = ..., locates: bool = ..., link_id: _Optional[bytes] = ..., epoch: _Optional[int] = ..., closed_link_ids: _Optional[bytes] = ..., uses_permits: bool = ..., reports_starts: bool = ..., cleans_up: bool = ..., time_options: bool = ..., priority: _Optional[int] = ..., speculative_attempts: _Optional[int] = ..., reconnects: bool = ..., may_move: bool = ..., previous: _Optional[bytes] = ..., no_descriptors: bool = ..., for_calls: bool = ..., connection: _Optional[int] = ..., lacks_executable: bool = ..., driver_node_epoch: _Optional[int] = ..., driver_pid: _Optional[int] = ...) -> None: ...
 
 class Limits(_message.Message):
     __slots__ = ("frame_bytes", "inline_bytes", "name_bytes", "args", "returns", "refs_per_value", "job_bytes", "job_tasks", "store_bytes")
@@ -287,7 +289,7 @@ class Limits(_message.Message):
     def __init__(self, frame_bytes: _Optional[int] = ..., inline_bytes: _Optional[int] = ..., name_bytes: _Optional[int] = ..., args: _Optional[int] = ..., returns: _Optional[int] = ..., refs_per_value: _Optional[int] = ..., job_bytes: _Optional[int] = ..., job_tasks: _Optional[int] = ..., store_bytes: _Optional[int] = ...) -> None: ...
 
 class Welcome(_message.Message):
-    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names", "time_options", "retry_backoff", "priorities", "epoch", "connection", "adopts", "portable", "collects_items", "durable_calls", "memory_limits")
+    __slots__ = ("node_id", "session_id", "job_id", "id_root", "build", "limits", "credit_bytes", "credit_count", "namespace", "address", "node_pid", "item_credit_bytes", "network_address", "cluster_id", "locates", "fences", "bundle_selectors", "submit_names", "time_options", "retry_backoff", "priorities", "epoch", "connection", "adopts", "portable", "collects_items", "durable_calls", "memory_limits", "speculation")
     NODE_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     JOB_ID_FIELD_NUMBER: _ClassVar[int]
@@ -316,6 +318,7 @@ class Welcome(_message.Message):
     COLLECTS_ITEMS_FIELD_NUMBER: _ClassVar[int]
     DURABLE_CALLS_FIELD_NUMBER: _ClassVar[int]
     MEMORY_LIMITS_FIELD_NUMBER: _ClassVar[int]
+    SPECULATION_FIELD_NUMBER: _ClassVar[int]
     node_id: bytes
     session_id: int
     job_id: bytes
@@ -344,7 +347,8 @@ class Welcome(_message.Message):
     collects_items: bool
     durable_calls: bool
     memory_limits: bool
-    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ..., time_options: bool = ..., retry_backoff: bool = ..., priorities: bool = ..., epoch: _Optional[int] = ..., connection: _Optional[int] = ..., adopts: bool = ..., portable: bool = ..., collects_items: bool = ..., durable_calls: bool = ..., memory_limits: bool = ...) -> None: ...
+    speculation: bool
+    def __init__(self, node_id: _Optional[bytes] = ..., session_id: _Optional[int] = ..., job_id: _Optional[bytes] = ..., id_root: _Optional[bytes] = ..., build: _Optional[str] = ..., limits: _Optional[_Union[Limits, _Mapping]] = ..., credit_bytes: _Optional[int] = ..., credit_count: _Optional[int] = ..., namespace: _Optional[str] = ..., address: _Optional[str] = ..., node_pid: _Optional[int] = ..., item_credit_bytes: _Optional[int] = ..., network_address: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., locates: bool = ..., fences: bool = ..., bundle_selectors: bool = ..., submit_names: bool = ..., time_options: bool = ..., retry_backoff: bool = ..., priorities: bool = ..., epoch: _Optional[int] = ..., connection: _Optional[int] = ..., adopts: bool = ..., portable: bool = ..., collects_items: bool = ..., durable_calls: bool = ..., memory_limits: bool = ..., speculation: bool = ...) -> None: ...
 
 class Refused(_message.Message):
     __slots__ = ("error",)
@@ -371,7 +375,7 @@ class CallSite(_message.Message):
     def __init__(self, id: _Optional[int] = ..., location: _Optional[str] = ...) -> None: ...
 
 class Submit(_message.Message):
-    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "outlives_driver", "caller", "name", "baggage", "call_attempt", "caller_retries", "attempts", "origin", "starts_without_checkpoint", "trial_incarnation")
+    __slots__ = ("sequence", "task_id", "template", "args", "ref_args", "actor_id", "timeout_ns", "traceparent", "tracestate", "call_site", "parent", "keywords", "incarnation", "spared", "outlives_driver", "caller", "name", "baggage", "call_attempt", "caller_retries", "attempts", "origin", "starts_without_checkpoint", "trial_incarnation", "must_commit", "speculation", "only_if_idle")
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
@@ -396,6 +400,9 @@ class Submit(_message.Message):
     ORIGIN_FIELD_NUMBER: _ClassVar[int]
     STARTS_WITHOUT_CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     TRIAL_INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    MUST_COMMIT_FIELD_NUMBER: _ClassVar[int]
+    SPECULATION_FIELD_NUMBER: _ClassVar[int]
+    ONLY_IF_IDLE_FIELD_NUMBER: _ClassVar[int]
     sequence: int
     task_id: bytes
     template: int
@@ -420,7 +427,10 @@ class Submit(_message.Message):
     origin: CallOrigin
     starts_without_checkpoint: int
     trial_incarnation: int
-    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ..., call_attempt: _Optional[int] = ..., caller_retries: bool = ..., attempts: _Optional[_Union[TaskAttempts, _Mapping]] = ..., origin: _Optional[_Union[CallOrigin, _Mapping]] = ..., starts_without_checkpoint: _Optional[int] = ..., trial_incarnation: _Optional[int] = ...) -> None: ...
+    must_commit: bool
+    speculation: _task_pb2.SpeculationReason
+    only_if_idle: bool
+    def __init__(self, sequence: _Optional[int] = ..., task_id: _Optional[bytes] = ..., template: _Optional[int] = ..., args: _Optional[bytes] = ..., ref_args: _Optional[_Iterable[_Union[_task_pb2.RefArg, _Mapping]]] = ..., actor_id: _Optional[bytes] = ..., timeout_ns: _Optional[int] = ..., traceparent: _Optional[str] = ..., tracestate: _Optional[str] = ..., call_site: _Optional[int] = ..., parent: _Optional[int] = ..., keywords: _Optional[_Iterable[str]] = ..., incarnation: _Optional[int] = ..., spared: _Optional[int] = ..., outlives_driver: bool = ..., caller: _Optional[int] = ..., name: _Optional[str] = ..., baggage: _Optional[str] = ..., call_attempt: _Optional[int] = ..., caller_retries: bool = ..., attempts: _Optional[_Union[TaskAttempts, _Mapping]] = ..., origin: _Optional[_Union[CallOrigin, _Mapping]] = ..., starts_without_checkpoint: _Optional[int] = ..., trial_incarnation: _Optional[int] = ..., must_commit: bool = ..., speculation: _Optional[_Union[_task_pb2.SpeculationReason, str]] = ..., only_if_idle: bool = ...) -> None: ...
 
 class TaskAttempts(_message.Message):
     __slots__ = ("sequence", "attempt", "retries", "shared_crashes", "oom_kills")
@@ -703,7 +713,7 @@ class Query(_message.Message):
     def __init__(self, id: _Optional[int] = ..., get_actor: _Optional[_Union[GetActor, _Mapping]] = ..., key_value: _Optional[_Union[KeyValue, _Mapping]] = ..., resources: _Optional[_Union[ResourcesQuery, _Mapping]] = ..., explain: _Optional[_Union[ExplainTask, _Mapping]] = ..., state: _Optional[_Union[StateCall, _Mapping]] = ..., create_placement_group: _Optional[_Union[CreatePlacementGroup, _Mapping]] = ..., remove_placement_group: _Optional[_Union[RemovePlacementGroup, _Mapping]] = ..., list_placement_groups: _Optional[_Union[ListPlacementGroups, _Mapping]] = ..., list_named_actors: _Optional[_Union[ListNamedActors, _Mapping]] = ..., served_module: _Optional[_Union[ServedModule, _Mapping]] = ..., start_permit: _Optional[_Union[StartPermit, _Mapping]] = ..., offer_code: _Optional[_Union[OfferCode, _Mapping]] = ..., reborrow: _Optional[_Union[Reborrow, _Mapping]] = ..., renew_holds: _Optional[_Union[RenewHolds, _Mapping]] = ..., link_closed: _Optional[bytes] = ..., reattach_actor: _Optional[bytes] = ..., locate_actor: _Optional[bytes] = ..., adopt: _Optional[bytes] = ..., leave: bool = ..., copy_block: _Optional[_Union[_value_pb2.Block, _Mapping]] = ..., peer: _Optional[_Union[PeerRequest, _Mapping]] = ..., block_data: _Optional[bytes] = ...) -> None: ...
 
 class PeerRequest(_message.Message):
-    __slots__ = ("announce_retry", "keep_actor_spec", "release_actor_spec", "actor_for_reconstruction", "take_over", "mark_orphan", "group_in_use", "replace_orphan", "summarize_holds", "copy_checkpoint", "copy_program", "check_callers")
+    __slots__ = ("announce_retry", "keep_actor_spec", "release_actor_spec", "actor_for_reconstruction", "take_over", "mark_orphan", "group_in_use", "replace_orphan", "summarize_holds", "copy_checkpoint", "copy_program", "check_callers", "commit_results", "supersede_task")
     ANNOUNCE_RETRY_FIELD_NUMBER: _ClassVar[int]
     KEEP_ACTOR_SPEC_FIELD_NUMBER: _ClassVar[int]
     RELEASE_ACTOR_SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -716,6 +726,8 @@ class PeerRequest(_message.Message):
     COPY_CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     COPY_PROGRAM_FIELD_NUMBER: _ClassVar[int]
     CHECK_CALLERS_FIELD_NUMBER: _ClassVar[int]
+    COMMIT_RESULTS_FIELD_NUMBER: _ClassVar[int]
+    SUPERSEDE_TASK_FIELD_NUMBER: _ClassVar[int]
     announce_retry: TaskAttempts
     keep_actor_spec: bytes
     release_actor_spec: bytes
@@ -728,7 +740,9 @@ class PeerRequest(_message.Message):
     copy_checkpoint: CopyCheckpoint
     copy_program: CopyProgram
     check_callers: CheckCallers
-    def __init__(self, announce_retry: _Optional[_Union[TaskAttempts, _Mapping]] = ..., keep_actor_spec: _Optional[bytes] = ..., release_actor_spec: _Optional[bytes] = ..., actor_for_reconstruction: _Optional[bytes] = ..., take_over: _Optional[_Union[TakeOver, _Mapping]] = ..., mark_orphan: _Optional[bytes] = ..., group_in_use: _Optional[bytes] = ..., replace_orphan: _Optional[_Union[ReplaceOrphan, _Mapping]] = ..., summarize_holds: _Optional[_Union[SummarizeHolds, _Mapping]] = ..., copy_checkpoint: _Optional[_Union[CopyCheckpoint, _Mapping]] = ..., copy_program: _Optional[_Union[CopyProgram, _Mapping]] = ..., check_callers: _Optional[_Union[CheckCallers, _Mapping]] = ...) -> None: ...
+    commit_results: int
+    supersede_task: bytes
+    def __init__(self, announce_retry: _Optional[_Union[TaskAttempts, _Mapping]] = ..., keep_actor_spec: _Optional[bytes] = ..., release_actor_spec: _Optional[bytes] = ..., actor_for_reconstruction: _Optional[bytes] = ..., take_over: _Optional[_Union[TakeOver, _Mapping]] = ..., mark_orphan: _Optional[bytes] = ..., group_in_use: _Optional[bytes] = ..., replace_orphan: _Optional[_Union[ReplaceOrphan, _Mapping]] = ..., summarize_holds: _Optional[_Union[SummarizeHolds, _Mapping]] = ..., copy_checkpoint: _Optional[_Union[CopyCheckpoint, _Mapping]] = ..., copy_program: _Optional[_Union[CopyProgram, _Mapping]] = ..., check_callers: _Optional[_Union[CheckCallers, _Mapping]] = ..., commit_results: _Optional[int] = ..., supersede_task: _Optional[bytes] = ...) -> None: ...
 
 class CopyCheckpoint(_message.Message):
     __slots__ = ("actor_id", "version", "size", "digest", "address")

@@ -26,6 +26,12 @@ class Lifetime(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     LIFETIME_NON_DETACHED: _ClassVar[Lifetime]
     LIFETIME_DETACHED: _ClassVar[Lifetime]
 
+class SpeculationReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    SPECULATION_REASON_UNSPECIFIED: _ClassVar[SpeculationReason]
+    SPECULATION_REASON_SILENT_NODE: _ClassVar[SpeculationReason]
+    SPECULATION_REASON_SLOW_ATTEMPT: _ClassVar[SpeculationReason]
+
 class TemplateKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     TEMPLATE_KIND_UNSPECIFIED: _ClassVar[TemplateKind]
@@ -42,6 +48,9 @@ ISOLATION_PROCESS: Isolation
 LIFETIME_UNSPECIFIED: Lifetime
 LIFETIME_NON_DETACHED: Lifetime
 LIFETIME_DETACHED: Lifetime
+SPECULATION_REASON_UNSPECIFIED: SpeculationReason
+SPECULATION_REASON_SILENT_NODE: SpeculationReason
+SPECULATION_REASON_SLOW_ATTEMPT: SpeculationReason
 TEMPLATE_KIND_UNSPECIFIED: TemplateKind
 TEMPLATE_KIND_FUNCTION: TemplateKind
 TEMPLATE_KIND_ACTOR: TemplateKind
@@ -97,7 +106,7 @@ class SchedulingStrategy(_message.Message):
     def __init__(self, spread: bool = ..., node_affinity: _Optional[_Union[SchedulingStrategy.NodeAffinity, _Mapping]] = ..., placement_group: _Optional[_Union[SchedulingStrategy.PlacementGroup, _Mapping]] = ..., node_labels: _Optional[_Union[SchedulingStrategy.NodeLabels, _Mapping]] = ...) -> None: ...
 
 class Options(_message.Message):
-    __slots__ = ("num_cpus", "num_gpus", "memory", "resources", "accelerator_type", "label_selector", "fallback_strategy", "scheduling_strategy", "num_returns", "streaming", "generator_backpressure", "max_retries", "retry_exceptions", "retry_exception_names", "max_calls", "max_restarts", "max_task_retries", "max_pending_calls", "max_concurrency", "concurrency_groups", "concurrency_group", "allow_out_of_order_execution", "lifetime", "name", "namespace", "get_if_exists", "env", "runtime_env", "isolation", "labels", "no_task_events", "tensor_transport", "object_store_memory", "priority", "time_limit_ns", "retry_delay_ns", "retry_delay_max_ns", "durable", "replace", "memory_limit")
+    __slots__ = ("num_cpus", "num_gpus", "memory", "resources", "accelerator_type", "label_selector", "fallback_strategy", "scheduling_strategy", "num_returns", "streaming", "generator_backpressure", "max_retries", "retry_exceptions", "retry_exception_names", "max_calls", "max_restarts", "max_task_retries", "max_pending_calls", "max_concurrency", "concurrency_groups", "concurrency_group", "allow_out_of_order_execution", "lifetime", "name", "namespace", "get_if_exists", "env", "runtime_env", "isolation", "labels", "no_task_events", "tensor_transport", "object_store_memory", "priority", "time_limit_ns", "retry_delay_ns", "retry_delay_max_ns", "durable", "replace", "memory_limit", "speculative_attempts")
     class ResourcesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -173,6 +182,7 @@ class Options(_message.Message):
     DURABLE_FIELD_NUMBER: _ClassVar[int]
     REPLACE_FIELD_NUMBER: _ClassVar[int]
     MEMORY_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    SPECULATIVE_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     num_cpus: int
     num_gpus: int
     memory: int
@@ -213,7 +223,8 @@ class Options(_message.Message):
     durable: bool
     replace: bool
     memory_limit: int
-    def __init__(self, num_cpus: _Optional[int] = ..., num_gpus: _Optional[int] = ..., memory: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., accelerator_type: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ..., scheduling_strategy: _Optional[_Union[SchedulingStrategy, _Mapping]] = ..., num_returns: _Optional[int] = ..., streaming: bool = ..., generator_backpressure: _Optional[int] = ..., max_retries: _Optional[int] = ..., retry_exceptions: bool = ..., retry_exception_names: _Optional[_Iterable[str]] = ..., max_calls: _Optional[int] = ..., max_restarts: _Optional[int] = ..., max_task_retries: _Optional[int] = ..., max_pending_calls: _Optional[int] = ..., max_concurrency: _Optional[int] = ..., concurrency_groups: _Optional[_Mapping[str, int]] = ..., concurrency_group: _Optional[str] = ..., allow_out_of_order_execution: bool = ..., lifetime: _Optional[_Union[Lifetime, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., get_if_exists: bool = ..., env: _Optional[_Mapping[str, str]] = ..., runtime_env: _Optional[str] = ..., isolation: _Optional[_Union[Isolation, str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., no_task_events: bool = ..., tensor_transport: bool = ..., object_store_memory: _Optional[int] = ..., priority: _Optional[int] = ..., time_limit_ns: _Optional[int] = ..., retry_delay_ns: _Optional[int] = ..., retry_delay_max_ns: _Optional[int] = ..., durable: bool = ..., replace: bool = ..., memory_limit: _Optional[int] = ...) -> None: ...
+    speculative_attempts: int
+    def __init__(self, num_cpus: _Optional[int] = ..., num_gpus: _Optional[int] = ..., memory: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., accelerator_type: _Optional[str] = ..., label_selector: _Optional[_Mapping[str, str]] = ..., fallback_strategy: _Optional[_Iterable[str]] = ..., scheduling_strategy: _Optional[_Union[SchedulingStrategy, _Mapping]] = ..., num_returns: _Optional[int] = ..., streaming: bool = ..., generator_backpressure: _Optional[int] = ..., max_retries: _Optional[int] = ..., retry_exceptions: bool = ..., retry_exception_names: _Optional[_Iterable[str]] = ..., max_calls: _Optional[int] = ..., max_restarts: _Optional[int] = ..., max_task_retries: _Optional[int] = ..., max_pending_calls: _Optional[int] = ..., max_concurrency: _Optional[int] = ..., concurrency_groups: _Optional[_Mapping[str, int]] = ..., concurrency_group: _Optional[str] = ..., allow_out_of_order_execution: bool = ..., lifetime: _Optional[_Union[Lifetime, str]] = ..., name: _Optional[str] = ..., namespace: _Optional[str] = ..., get_if_exists: bool = ..., env: _Optional[_Mapping[str, str]] = ..., runtime_env: _Optional[str] = ..., isolation: _Optional[_Union[Isolation, str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., no_task_events: bool = ..., tensor_transport: bool = ..., object_store_memory: _Optional[int] = ..., priority: _Optional[int] = ..., time_limit_ns: _Optional[int] = ..., retry_delay_ns: _Optional[int] = ..., retry_delay_max_ns: _Optional[int] = ..., durable: bool = ..., replace: bool = ..., memory_limit: _Optional[int] = ..., speculative_attempts: _Optional[int] = ...) -> None: ...
 
 class Template(_message.Message):
     __slots__ = ("id", "kind", "name", "language", "fingerprint", "num_returns", "options", "definition", "portable", "description", "executable", "contract", "imports", "only_listed_imports", "code_digest", "collects_items")

@@ -7,7 +7,7 @@
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import type { Message } from "@bufbuild/protobuf";
 import type { ActorRecord, ActorRecordJson, ActorStatus, ActorStatusJson, JobRecord, JobRecordJson, JobStatus, JobStatusJson, NodeRecord, NodeRecordJson } from "./controlplane_pb";
-import type { Isolation, IsolationJson, Language, LanguageJson, TemplateKind, TemplateKindJson } from "./task_pb";
+import type { Isolation, IsolationJson, Language, LanguageJson, SpeculationReason, SpeculationReasonJson, TemplateKind, TemplateKindJson } from "./task_pb";
 import type { ErrorKind, ErrorKindJson } from "./value_pb";
 import type { PlacementGroupInfo, PlacementGroupInfo_State, PlacementGroupInfo_StateJson, PlacementGroupInfoJson } from "./session_pb";
 
@@ -1261,6 +1261,13 @@ export declare type TaskInfo = Message<"mobula.v1.TaskInfo"> & {
    * @generated from field: repeated string fallback_strategy = 34;
    */
   fallbackStrategy: string[];
+
+  /**
+   * Why its latest extra attempt was started, if it has had one. GetTaskResponse.failed_attempts has the attempts that were cancelled.
+   *
+   * @generated from field: mobula.v1.SpeculationReason speculation = 35;
+   */
+  speculation: SpeculationReason;
 };
 
 /**
@@ -1472,6 +1479,13 @@ export declare type TaskInfoJson = {
    * @generated from field: repeated string fallback_strategy = 34;
    */
   fallbackStrategy?: string[];
+
+  /**
+   * Why its latest extra attempt was started, if it has had one. GetTaskResponse.failed_attempts has the attempts that were cancelled.
+   *
+   * @generated from field: mobula.v1.SpeculationReason speculation = 35;
+   */
+  speculation?: SpeculationReasonJson;
 };
 
 /**

@@ -99,6 +99,46 @@ export declare type IsolationJson = "ISOLATION_UNSPECIFIED" | "ISOLATION_SHARED"
 export declare const IsolationSchema: GenEnum<Isolation, IsolationJson>;
 
 /**
+ * SpeculationReason says why an extra attempt of a task was started beside an earlier one.
+ *
+ * @generated from enum mobula.v1.SpeculationReason
+ */
+export enum SpeculationReason {
+  /**
+   * No extra attempt was started.
+   *
+   * @generated from enum value: SPECULATION_REASON_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * The node of the earlier attempt was silent.
+   *
+   * @generated from enum value: SPECULATION_REASON_SILENT_NODE = 1;
+   */
+  SILENT_NODE = 1,
+
+  /**
+   * The earlier attempt had run much longer than other tasks of its function.
+   *
+   * @generated from enum value: SPECULATION_REASON_SLOW_ATTEMPT = 2;
+   */
+  SLOW_ATTEMPT = 2,
+}
+
+/**
+ * SpeculationReason says why an extra attempt of a task was started beside an earlier one.
+ *
+ * @generated from enum mobula.v1.SpeculationReason
+ */
+export declare type SpeculationReasonJson = "SPECULATION_REASON_UNSPECIFIED" | "SPECULATION_REASON_SILENT_NODE" | "SPECULATION_REASON_SLOW_ATTEMPT";
+
+/**
+ * Describes the enum mobula.v1.SpeculationReason.
+ */
+export declare const SpeculationReasonSchema: GenEnum<SpeculationReason, SpeculationReasonJson>;
+
+/**
  * TemplateKind says what kind of task a template describes.
  *
  * @generated from enum mobula.v1.TemplateKind
