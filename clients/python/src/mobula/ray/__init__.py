@@ -1,17 +1,17 @@
 """Ray's API on Mobula. Write ``import mobula.ray as ray``, and leave the rest of the program unchanged.
 
 ``python -m mobula.ray script.py`` runs a program that still imports ``ray``. Each name refers to Mobula's
-implementation, and is looked up on first use. If Mobula lacks a name that Ray has, the AttributeError or
-ModuleNotFoundError says so.
+implementation, and is looked up on first use. If Mobula lacks a name that Ray has, the error says so.
 """
 
 from __future__ import annotations
 
 import importlib
+import sys
 from typing import TYPE_CHECKING, Any
 
 import mobula
-from mobula.ray import _hook
+from mobula.ray import _hook, _missing
 
 if TYPE_CHECKING:
     from mobula import *  # noqa: F403
@@ -93,3 +93,6 @@ def __getattr__(name: str) -> Any:
 
 def __dir__() -> list[str]:
     return sorted({*globals(), *_MODULES, *_HOMES, *getattr(mobula, "__all__", ())})
+
+
+_missing.watch(sys.modules[__name__], "ray")

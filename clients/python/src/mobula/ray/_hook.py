@@ -4,7 +4,7 @@ The modules of the drop-in are real ones, below
 ``mobula.ray``. A finder at the head of ``sys.meta_path`` answers for ``ray`` and every
 ``ray.x.y`` with the module ``mobula.ray.x.y``: the same object under a second name, so that classes, ``isinstance`` and
 pickles agree whatever it was imported as. An installed Ray is neither imported nor found, unless its libraries were
-chosen (see ``_choice`` and ``_bridge``). What Mobula does not have is a ModuleNotFoundError that says so.
+chosen (see ``_choice`` and ``_bridge``). ``_missing`` answers for what Mobula does not have.
 
 The runner (``python -m mobula.ray``) installs the hook before it runs the program, and sets MOBULA_RAY, by which
 workers and nodes that the program starts know to do the same. The package mobula-ray does both at the first
@@ -21,6 +21,8 @@ from collections.abc import Sequence
 from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 from typing import TYPE_CHECKING
+
+from mobula.ray import _missing
 
 if TYPE_CHECKING:
     from importlib.abc import Loader, MetaPathFinder
@@ -165,7 +167,7 @@ class _Finder(MetaPathFinder):
             )
         if fullname == _BORROWED:
             return _borrow()
-        return refuse(fullname)
+        return _missing.find(fullname) or refuse(fullname)
 
 
 class _Missing(MetaPathFinder):
@@ -192,6 +194,8 @@ class Alias(Loader):
         # replaced.
         module = importlib.import_module(self._home)
         self._spec = module.__spec__
+        if self._home.startswith(_HOME):  # Otherwise the module is the wheel's, or is watched by its name in Ray.
+            _missing.watch(module, self._home.removeprefix("mobula."))
         return module
 
     def exec_module(self, module: ModuleType) -> None:

@@ -34,16 +34,17 @@ _ELSEWHERE = {
 _lookup = _alias.attributes(__name__, "mobula.util", _SUBMODULES, _ELSEWHERE)
 
 
+def __getattr__(name: str) -> object:
+    if name == "__all__":
+        return sorted({*_lookup(name), *_ELSEWHERE, "accelerators", "pdb"})
+    return _lookup(name)
+
+
 class _Util(ModuleType):
     """The class of this package.
 
     As in Ray, its attribute ``placement_group`` is always the function, and never the module.
     """
-
-    def __getattr__(self, name: str) -> object:
-        if name == "__all__":
-            return sorted({*_lookup(name), *_ELSEWHERE, "accelerators", "pdb"})
-        return _lookup(name)
 
     def __dir__(self) -> list[str]:
         # Tools read every name of the list, so it has no module that needs another package.
