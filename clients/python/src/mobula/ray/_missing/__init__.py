@@ -19,6 +19,7 @@ Every worker imports this file, so it loads the others only when a name is missi
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
@@ -26,32 +27,39 @@ from types import ModuleType
 def watch(module: ModuleType, name: str) -> None:
     """Makes a module answer for the names that it lacks. ``name`` is its name in Ray, such as "ray.util"."""
     previous = vars(module).get("__getattr__")
-    watched = (*getattr(previous, "watched", ()), name)
-    if name in watched[:-1]:
+    if isinstance(previous, _Getattr):
+        previous.names[name] = None
         return
-    if previous is None and hasattr(type(module), "__getattr__"):
-        previous = type(module).__getattr__.__get__(module)
+    if previous is None and (of_class := getattr(type(module), "__getattr__", None)):
+        previous = of_class.__get__(module)
+    vars(module)["__getattr__"] = _Getattr(module.__name__, name, previous)
 
-    def getattr_of_module(attribute: str) -> object:
+
+class _Getattr:
+    """The ``__getattr__`` of a module.
+
+    It is no function, which would become a method if a program made an enum from the module's variables.
+    """
+
+    def __init__(self, home: str, name: str, previous: Callable[[str], object] | None) -> None:
+        self.names = {name: None}  # One module may stand for several of Ray's.
+        self._home = home
+        self._previous = previous
+
+    def __call__(self, attribute: str) -> object:
         try:
-            if previous is None:
-                raise AttributeError(f"module {module.__name__!r} has no attribute {attribute!r}", name=attribute)
-            return previous(attribute)
+            if self._previous is None:
+                raise AttributeError(f"module {self._home!r} has no attribute {attribute!r}", name=attribute)
+            return self._previous(attribute)
         except AttributeError as error:
             caller = sys._getframe(1)
-            while caller.f_code is getattr_of_module.__code__ and caller.f_back:  # The module has several names.
-                caller = caller.f_back
             if attribute == "__path__" and caller.f_code.co_name == "_find_and_load_unlocked":
                 return []  # Ray's module may be a package. The finders then decide about its submodule.
-            if attribute.startswith("__") or caller.f_globals.get("__name__", "").startswith("mobula."):
+            if attribute.startswith("__") or str(caller.f_globals.get("__name__")).startswith("mobula."):
                 raise
-            failure = error
-        from mobula.ray._missing import lookup
+            from mobula.ray._missing import lookup
 
-        return lookup.attribute(name, attribute, caller, failure)
-
-    getattr_of_module.watched = watched  # type: ignore[attr-defined]
-    vars(module)["__getattr__"] = getattr_of_module
+            return lookup.attribute(list(self.names), attribute, caller, error)
 
 
 def find(name: str) -> ModuleSpec | None:

@@ -13,8 +13,12 @@ from mobula.ray import _hook, _missing
 from mobula.ray._missing import caller, index, placeholder
 
 
-def attribute(module: str, name: str, frame: FrameType, failure: AttributeError) -> object:
-    """Returns what stands for ``module.name`` in the caller's frame, or raises AttributeError."""
+def attribute(modules: list[str], name: str, frame: FrameType, failure: AttributeError) -> object:
+    """Returns what stands for a name in the caller's frame, or raises AttributeError.
+
+    ``modules`` are the names in Ray of the module that lacks it.
+    """
+    module = next((m for m in modules if index.entry(m, name) or index.has_module(f"{m}.{name}")), modules[0])
     path = f"{module}.{name}"
     entry = index.entry(module, name)
     # If the failure has a cause, Mobula has the module, but a package that it needs is not installed.
@@ -25,7 +29,7 @@ def attribute(module: str, name: str, frame: FrameType, failure: AttributeError)
     else:
         wanted = caller.declares(frame) and not caller.probes(frame, caller.ATTRIBUTE_ERRORS)
     if not wanted:
-        raise AttributeError(placeholder.explain(path), name=name)
+        raise AttributeError(placeholder.explain(path), name=name) from None
     if entry is None:
         return importlib.import_module(path)
     if entry.public and (found := _exported(entry.public, name)) is not None:
