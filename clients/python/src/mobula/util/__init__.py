@@ -42,7 +42,7 @@ _HOME = {
 }
 _MODULES = frozenset({
     "actor_pool", "collective", "helpers", "joblib", "metrics", "multiprocessing", "pdb", "queue",
-    "scheduling_strategies", "serialization", "state",
+    "scheduling_strategies", "serialization", "state", "weights",
 })  # fmt: skip
 
 

@@ -19,6 +19,7 @@ OWNERS = {
 ADAPTERS = (
     "_values.arrow", "_values.tensor_storage", "_values.tensors",
     "ray._bridge", "ray._path", "ray.util.dask", "rl._models.torch_", "rl.torch", "util.dask",
+    "util.weights._formats", "util.weights._target", "util.weights._tensors",
     "train.lightgbm", "train.lightning", "train.sgd.samples", "train.transformers", "train.xgboost",
     "tune.integration.lightgbm", "tune.integration.pytorch_lightning", "tune.integration.xgboost",
 )  # fmt: skip
