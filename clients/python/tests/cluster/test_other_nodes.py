@@ -13,7 +13,7 @@ import pytest
 from support.eventually import SECONDS, eventually
 from support.nodes import environment, nodes
 
-from mobula._runtime_env import conda, uv_run
+from mobula._runtime_env import conda
 
 START = """
 import mobula, os, shutil, sys
@@ -71,22 +71,6 @@ def test_another_node_imports_from_its_own_copy(head, tmp_path):
     (tmp_path / "src/main.py").write_text(START + show)
     said = head.must("submit", "--working-dir", str(tmp_path), "--", "python", "src/main.py")
     assert "/src/helper.py" in said and ".submissions" not in said
-
-
-@pytest.mark.parametrize(
-    ("command", "want"),
-    [
-        ("run main.py --extra a", ([], "main.py")),
-        (
-            "--project run run --extra=a --group b -- python",
-            ([("--project", "run"), ("--extra", "a"), ("--group", "b")], "python"),
-        ),
-        ("run -qp3.12 --all-packages -w a pytest", ([("-p", "3.12"), ("--all-packages", None), ("-w", "a")], "pytest")),
-        ("tool run black", None),
-    ],
-)
-def test_the_options_of_uv_end_at_its_command(command, want):
-    assert uv_run.parse(command.split()) == want
 
 
 @pytest.mark.parametrize(

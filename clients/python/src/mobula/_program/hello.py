@@ -141,6 +141,8 @@ def add_environment(
     under_uv = "UV_RUN_RECURSION_DEPTH" in os.environ and os.environ.get(
         "RAY_ENABLE_UV_RUN_RUNTIME_ENV", ""
     ).lower() not in ("0", "false")
+    if under_uv and not hello.owns_node:
+        _add_env_files(hello)
     sends_project = under_uv and not hello.owns_node and not environment.keys() & {"conda", "py_executable"}
     if not environment and not sends_project:
         return {}
@@ -166,6 +168,29 @@ def add_environment(
     text = _runtime_env.encode(environment)
     hello.worker_env[_runtime_env.VARIABLE] = text
     return json.loads(text)  # type: ignore[no-any-return]
+
+
+def _add_env_files(hello: Any) -> None:
+    """Gives workers the variables of ``uv run --env-file``.
+
+    They may be secrets, so they are not part of the runtime environment, which listings show.
+    """
+    import warnings
+
+    from mobula._runtime_env import uv_env_file
+
+    for name, value in uv_env_file.variables().items():
+        if name in hello.worker_env:
+            continue
+        # A remote driver's PYTHONPATH would replace the one by which a node may find Mobula.
+        if _is_ordinary(name, value) and name != "PYTHONPATH":
+            hello.worker_env[name] = value
+        else:
+            warnings.warn(
+                f"Workers do not get {name} from the env file of `uv run`. "
+                "If they need it, put it into the env_vars of the runtime environment.",
+                stacklevel=2,
+            )
 
 
 def _note_copies(sent: Copies, given: Mapping[str, Any], resolved: Mapping[str, Any]) -> None:

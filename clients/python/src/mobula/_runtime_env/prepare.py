@@ -60,10 +60,10 @@ def prepare(env: Mapping[str, Any]) -> Prepared:
 
 def _with_interpreter(command: list[str]) -> list[str]:
     """Completes ``uv run``, to which Ray appends the path of a script and not the options of an interpreter."""
-    from mobula._runtime_env import uv_run
+    from mobula._runtime_env import uv_options
 
-    completed = uv_run.parse([*command[1:], "python"])
-    if os.path.basename(command[0]) != "uv" or completed is None or uv_run.parse(command[1:]) is not None:
+    completed = uv_options.parse([*command[1:], "python"])
+    if os.path.basename(command[0]) != "uv" or completed is None or uv_options.parse(command[1:]) is not None:
         return command
     is_chosen = dict(completed[0]).keys() & {"-p", "--python"} or "UV_PYTHON" in os.environ
     version = "" if is_chosen else os.environ.get(VERSION, "")  # Workers need the driver's minor version.

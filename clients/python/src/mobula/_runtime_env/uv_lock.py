@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import tomllib
 from typing import Any, NamedTuple
 
@@ -33,6 +34,19 @@ def read(root: str) -> Lock:
         made_of.append(repr(_toml(os.path.join(root, directory, "pyproject.toml")).get("tool", {}).get("uv")))
         made_of.append(repr(_toml(os.path.join(root, directory, "uv.toml"))))
     return Lock(sorted(editable), sorted({each["name"] for each in packages} - editable), made_of)
+
+
+def versions(root: str) -> dict[str, set[str]]:
+    """Returns the locked versions of each package. A package whose build computes its version has none."""
+    found: dict[str, set[str]] = {}
+    for package in _toml(os.path.join(root, "uv.lock")).get("package", []):
+        found.setdefault(package["name"], set()).update([package["version"]] if "version" in package else [])
+    return found
+
+
+def name_of(requirement: str) -> str:
+    """Returns the name of a requirement's package, as a lock file spells it."""
+    return re.sub(r"[-_.]+", "-", re.split(r"[ =]", requirement)[0]).lower()
 
 
 def _toml(path: str) -> dict[str, Any]:

@@ -17,6 +17,12 @@ from mobula._runtime_env import copies, foreign, snapshot, uv_lock, venv
 OWN_PACKAGES = ("mobula", "mobula-ray")
 """These come from the node. A lock file usually names them by paths that only the driver's machine has."""
 
+_VERSION_VARIABLES = (
+    "PBR_VERSION", "PDM_BUILD_SCM_VERSION", "POETRY_DYNAMIC_VERSIONING_BYPASS", "SETUPTOOLS_SCM_PRETEND_VERSION",
+    "UV_DYNAMIC_VERSIONING_BYPASS",
+)  # fmt: skip
+"""The variables from which build backends take a version instead of asking git. hatch-vcs uses setuptools-scm's."""
+
 
 def sites() -> list[str]:
     """Returns the directories of this interpreter's packages. With ``--with``, there are several."""
@@ -66,20 +72,22 @@ def ensure(project: Mapping[str, Any], version: str, variables: Mapping[str, str
     uses: list[str] = []
     lock = uv_lock.read(uv.root) if uv.root else uv_lock.Lock([], [], None)
     if uv.root:
-        uses.append(venv.build_once(venv.name_for([made_of, lock.identity]), lambda path: uv.sync(path, lock.editable)))
+        computed = [item for item in sorted(uv.versions.items()) if item[0] in lock.fixed]
+        name = venv.name_for([made_of, lock.identity, *computed])
+        uses.append(venv.build_once(name, lambda path: uv.sync(path, lock.fixed, lock.editable)))
         snapshot.use(uses[0])
 
     def build(path: str) -> None:
         uv.run(path, "venv", "--no-project", "--python", uv.python, f"{path}/env")
         if uses:
             _inherit(f"{path}/env", f"{uses[0]}/env")
-            uv.sync(path, lock.fixed, "--inexact")
+            uv.sync(path, lock.editable, lock.fixed, "--inexact")
         elif is_own_version(version):
             venv.inherit(_site(f"{path}/env"), sites())
-        if project["added"]:
-            uv.run(path, "pip", "install", "--no-deps", f"--python={path}/env", *project["install"], *project["added"])
+        uv.add(path, project["added"])
 
-    path = venv.build_once(venv.name_for([made_of, project["uri"], project["added"], uses or sites()]), build)
+    sources = [project["uri"], project["added"], uses or sites(), *sorted(uv.versions.items())]
+    path = venv.build_once(venv.name_for([made_of, *sources]), build)
     found = foreign.equip(f"{path}/env/bin/python", variables)
     return found._replace(variables=found.variables | venv.activation(f"{path}/env"), uses=[*found.uses, *uses, path])
 
@@ -90,23 +98,46 @@ class _Uv:
     def __init__(self, project: Mapping[str, Any], python: str, variables: Mapping[str, str]) -> None:
         self.root: str = project["uri"].removeprefix("file://")
         self.python = python
+        self.versions: Mapping[str, str] = project.get("versions", {})  # A driver of version 0.4.0 sends none.
         self._project = project
         self._variables = variables
 
-    def run(self, path: str, *arguments: str) -> None:
-        """Runs a subcommand for the environment in a directory of the cache."""
+    def run(self, path: str, *arguments: str, version: str = "") -> None:
+        """Runs a subcommand for the environment in a directory of the cache. All its builds get ``version``."""
         given = self._variables
         uv = venv.find_uv(given) or [venv.ensure("pip", {"packages": ["uv"]}, given), "-P", "-m", "uv"]
         own = {name: value for name, value in given.items() if name not in ("PYTHONPATH", "UV_LOCKED", "VIRTUAL_ENV")}
         own |= {**self._project["variables"], "UV_PROJECT_ENVIRONMENT": f"{path}/env"}
+        own |= dict.fromkeys(_VERSION_VARIABLES if version else (), version)
         venv.run(path, [*uv, "--directory", self.root or path, *arguments], own)
 
-    def sync(self, path: str, left_out: Sequence[str], *options: str) -> None:
-        """Installs the locked packages, except for some."""
+    def sync(self, path: str, wanted: Sequence[str], others: Sequence[str], *options: str) -> None:
+        """Installs some locked packages, and not the others.
+
+        A package whose version is computed gets its own command, because not all backends have a variable for the
+        version of one package.
+        """
+        computed = [name for name in wanted if name in self.versions]
+        self._sync(path, [*others, *computed], options)
+        for name in computed:
+            # uv may have cached a build of the same files with another version.
+            again = ["--inexact", f"--reinstall-package={name}"]
+            self._sync(path, [each for each in (*wanted, *others) if each != name], again, self.versions[name])
+
+    def add(self, path: str, requirements: Sequence[str]) -> None:
+        """Installs exact requirements, without their dependencies."""
+        install = ["pip", "install", "--no-deps", f"--python={path}/env", *self._project["install"]]
+        if plain := [each for each in requirements if uv_lock.name_of(each) not in self.versions]:
+            self.run(path, *install, *plain)
+        for each in requirements:
+            if (name := uv_lock.name_of(each)) in self.versions:
+                self.run(path, *install, f"--reinstall-package={name}", each, version=self.versions[name])
+
+    def _sync(self, path: str, left_out: Sequence[str], options: Sequence[str], version: str = "") -> None:
         project = self._project
         skipped = [f"--no-install-package={name}" for name in (*OWN_PACKAGES, *left_out)]
-        chosen = [*project["select"], *project["install"], *skipped, *options]
-        self.run(path, "sync", "--frozen", "--project", project["member"], "--python", self.python, *chosen)
+        chosen = ["--python", self.python, *project["select"], *project["install"], *skipped, *options]
+        self.run(path, "sync", "--frozen", "--project", project["member"], *chosen, version=version)
 
 
 def _site(environment: str) -> str:

@@ -5,105 +5,27 @@ from __future__ import annotations
 import json
 import os
 import re
-import subprocess
 import sys
 import warnings
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from mobula._platform import LINUX
-from mobula._runtime_env import snapshot, supply, uv_project
+from mobula._runtime_env import snapshot, supply, uv_command, uv_lock, uv_options, uv_project
+from mobula._runtime_env.uv_options import ADDING, INSTALLING, SELECTING, Options
 
-_SELECTING = frozenset({
-    "--all-extras", "--all-groups", "--all-packages", "--dev", "--extra", "--group", "--no-default-groups", "--no-dev",
-    "--no-editable", "--no-editable-package", "--no-extra", "--no-group", "--only-dev", "--only-group", "--package",
-})  # fmt: skip
-"""The options that choose among the locked packages."""
-_INSTALLING = frozenset({
-    "-C", "-f", "-i", "--allow-insecure-host", "--config-setting", "--config-settings-package", "--default-index",
-    "--extra-index-url", "--find-links", "--index", "--index-strategy", "--index-url", "--keyring-provider",
-    "--no-build-isolation", "--no-build-isolation-package", "--no-index",
-})  # fmt: skip
-"""The options that say where packages come from, and how they are built."""
-_ADDING = frozenset({"-w", "--with", "--with-editable", "--with-requirements"})
-_WITH_VALUE = _ADDING | (_INSTALLING - {"--no-build-isolation", "--no-index"}) | {
-    "-P", "-p", "--cache-dir", "--color", "--config-file", "--directory", "--env-file", "--exclude-newer", "--extra",
-    "--fork-strategy", "--group", "--link-mode", "--preview-features", "--no-extra", "--prerelease", "--project",
-    "--python", "--python-platform", "--python-preference", "--resolution",
-}  # fmt: skip
-"""The options that take a value, besides those that end in -package or -group."""
+if TYPE_CHECKING:
+    from importlib.metadata import Distribution
+
 _SELECTING_VARIABLES = ("UV_DEV", "UV_NO_DEFAULT_GROUPS", "UV_NO_DEV", "UV_NO_EDITABLE", "UV_NO_GROUP")
 _IN_CACHE = re.compile(r"/(archive|builds|environments)-v\d+/")
-_ANCESTORS_MAX = 32
-
-Options = list[tuple[str, str | None]]
+_NAMED_MAX = 5
 
 
-def parse(words: Sequence[str]) -> tuple[Options, str] | None:
-    """Returns the options of the arguments of ``uv run``, and the first word of its command.
-
-    Returns None for another subcommand.
-    """
-    options: Options = []
-    rest = iter(words)
-    running = False
-    for word in rest:
-        if not word.startswith("-") or word in ("-", "--"):
-            if running:
-                return options, next(rest, "") if word == "--" else word
-            if word != "run":
-                return None
-            running = True
-            continue
-        if word.startswith("--"):
-            name, _, value = word.partition("=")
-        else:
-            short = word[1:].lstrip("Umnqsv")  # These take no value, and can precede another option in the same word.
-            name = "-" + short[:1]
-            value = short[1:].removeprefix("=")
-        takes_value = name in _WITH_VALUE or name.endswith(("-package", "-group"))
-        options.append((name, (value or next(rest, "")) if takes_value else None))
-    return None
-
-
-def _process(pid: int) -> tuple[int, list[str], str]:
-    """Returns the parent, the command and the working directory of a process."""
-    if LINUX:
-        parent = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[1]
-        return (
-            int(parent),
-            os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"),
-            os.readlink(f"/proc/{pid}/cwd"),
-        )
-    else:
-        words = os.fsdecode(subprocess.check_output(["ps", "-ww", "-o", "ppid=,command=", "-p", str(pid)])).split()
-        return int(words[0]), words[1:], os.getcwd()
-
-
-def _invocation() -> tuple[Options, str, str] | None:
-    """Returns the options, the command and the directory of the nearest ``uv run`` above this process.
-
-    One that started a node does not count.
-    """
-    pid = os.getppid()
-    for _ in range(_ANCESTORS_MAX):
-        try:
-            pid, words, directory = _process(pid)
-        except (OSError, subprocess.SubprocessError):
-            break
-        program = os.path.basename(words[0])
-        if program == "mobula":
-            break
-        if program == "uv" and (parsed := parse(words[1:])):
-            return *parsed, directory
-    return None
-
-
-def _has_own_dependencies(script: Path) -> bool:
+def _has_own_dependencies(script: Path, options: Options) -> bool:
     return (
         os.path.isfile(script)
-        and script.suffix in ("", ".py")
+        and (script.suffix in ("", ".py") or not uv_options.SCRIPT.isdisjoint(dict(options)))
         and re.search(rb"(?m)^# /// script\s*$", script.read_bytes()) is not None
     )
 
@@ -114,13 +36,15 @@ def describe(store: str, excludes: Sequence[str]) -> tuple[str, dict[str, Any]] 
     Returns its root and the value of `send.UV_PROJECT`, or None if there is nothing to send. Without a project, the
     root is empty.
     """
-    if (found := _invocation()) is None or os.path.realpath(os.environ.get("VIRTUAL_ENV", "/")) != os.path.realpath(
-        sys.prefix
-    ):
+    found = next(uv_command.invocations(), None)
+    if found is None or os.path.realpath(os.environ.get("VIRTUAL_ENV", "/")) != os.path.realpath(sys.prefix):
         return None
     options, command, directory = found
     named = dict(options)
-    if "--no-project" in named or _has_own_dependencies(Path(directory, command)):
+    for problem in uv_options.problems(options):
+        warnings.warn(problem, stacklevel=2)
+    ignores_project = uv_options.WITHOUT_PROJECT & named.keys() or uv_command.is_set("UV_NO_PROJECT")
+    if ignores_project or _has_own_dependencies(Path(directory, command), options):
         return _without_project(options)
     start = Path(
         directory, named.get("--project") or os.environ.get("UV_PROJECT") or _script_directory(directory, command)
@@ -136,20 +60,25 @@ def describe(store: str, excludes: Sequence[str]) -> tuple[str, dict[str, Any]] 
             raise ValueError("it is or contains the home directory")
         # The user has not asked for this copy, so it leaves out hidden files, which often have credentials.
         copy = snapshot.take(str(root), store, [".*", *excludes], always=["uv.lock"])
+        locked = uv_lock.versions(copy)
     except (OSError, ValueError, snapshot.TooLarge) as e:
         warnings.warn(
             f"Other nodes will not have the locked packages, because the uv project {root} cannot be sent: {e}",
             stacklevel=2,
         )
         return None
+    added = _added(root) if ADDING & named.keys() else []
+    if uv_options.UNLOCKED & named.keys() or any(map(uv_command.is_set, ("UV_ISOLATED", "UV_NO_SYNC"))):
+        _warn_of_other_versions(locked, added)
     return str(root), {
         "uri": "file://" + copy,
         "member": _within(member, root),
         "start": _within(Path.cwd(), root),
-        "select": _words(options, _SELECTING),
-        "install": _words(options, _INSTALLING),
+        "select": uv_options.words(options, SELECTING),
+        "install": uv_options.words(options, INSTALLING),
         "variables": {name: os.environ[name] for name in _SELECTING_VARIABLES if name in os.environ},
-        "added": _added(root) if _ADDING & named.keys() else [],
+        "added": added,
+        "versions": _computed_versions(locked),
         **_own_environment(),
     }
 
@@ -167,7 +96,7 @@ def _without_project(options: Options) -> tuple[str, dict[str, Any]] | None:
     if not added:
         return None
     nothing: dict[str, Any] = {"uri": "", "member": ".", "start": ".", "select": [], "variables": {}}
-    return "", nothing | {"install": _words(options, _INSTALLING), "added": added, **_own_environment()}
+    return "", nothing | {"install": uv_options.words(options, INSTALLING), "added": added, **_own_environment()}
 
 
 def _script_directory(directory: str, command: str) -> str:
@@ -182,8 +111,32 @@ def _within(path: Path, root: Path) -> str:
     return str(path.relative_to(root)) if path.is_relative_to(root) else "."
 
 
-def _words(options: Options, wanted: frozenset[str]) -> list[str]:
-    return [name if value is None else f"{name}={value}" for name, value in options if name in wanted]
+def _warn_of_other_versions(locked: Mapping[str, set[str]], added: Sequence[str]) -> None:
+    """Warns if the driver has a locked package in another version, unless ``--with`` has installed it."""
+    replaced = {uv_lock.name_of(requirement) for requirement in added}
+    others = [
+        f"{name} {package.version}"
+        for name, package in _packages(uv_project.sites()).items()
+        if locked.get(name) and package.version not in locked[name] and name not in replaced
+    ]
+    if others:
+        warnings.warn(
+            f"The driver has other versions than uv.lock, such as {', '.join(sorted(others)[:_NAMED_MAX])}. Other "
+            "nodes get the locked versions. Run `uv sync`, or leave out the options --no-sync and --isolated.",
+            stacklevel=3,
+        )
+
+
+def _computed_versions(locked: Mapping[str, set[str]]) -> dict[str, str]:
+    """Returns the versions of the packages from directories for which the lock file has none.
+
+    Their builds may take the version from git, whose files other nodes do not get.
+    """
+    return {
+        name: package.version
+        for name, package in _packages(uv_project.sites()).items()
+        if not locked.get(name) and "dir_info" in _origin(package)
+    }
 
 
 def _added(root: Path) -> list[str]:
@@ -195,17 +148,26 @@ def _added(root: Path) -> list[str]:
     return _requirements(filled[:1] if len(filled) > 1 else [], root)
 
 
-def _requirements(sites: Sequence[str], root: Path | None) -> list[str]:
-    """Returns exact requirements for the packages of some directories, of which the first takes precedence."""
+def _packages(sites: Sequence[str]) -> dict[str, Distribution]:
+    """Returns the packages of some directories, of which the first takes precedence. It leaves out Mobula's own."""
     from importlib.metadata import distributions
 
-    requirements = []
-    seen: set[str] = set(uv_project.OWN_PACKAGES)
+    found: dict[str, Distribution] = {}
     for package in distributions(path=list(sites)):
-        if (name := package.name.lower().replace("_", "-")) in seen:
-            continue
-        seen.add(name)
-        origin = json.loads(package.read_text("direct_url.json") or "{}")
+        if name := uv_lock.name_of((package.metadata.get_all("Name") or [""])[0]):
+            found.setdefault(name, package)
+    return {name: package for name, package in found.items() if name not in uv_project.OWN_PACKAGES}
+
+
+def _origin(package: Distribution) -> dict[str, Any]:
+    return dict(json.loads(package.read_text("direct_url.json") or "{}"))
+
+
+def _requirements(sites: Sequence[str], root: Path | None) -> list[str]:
+    """Returns exact requirements for the packages of some directories."""
+    requirements = []
+    for package in _packages(sites).values():
+        origin = _origin(package)
         url = origin.get("url", "")
         if root is not None:
             url = url.replace(root.as_uri() + "/", "file://${PROJECT_ROOT}/")
