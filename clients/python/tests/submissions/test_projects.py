@@ -177,3 +177,70 @@ print("got", *ray.get(versions.remote()))
     install = "uv pip install --no-config --python e cloudpickle==2.2.1 protobuf==3.20.3"
     command = f"python -m venv --without-pip e && unset UV_CONFIG_FILE && {install} && e/bin/python main.py"
     assert "got 2.2.1 3.20.3" in submit(head, tmp_path, command)
+
+
+SETTINGS = """
+import os, ray
+def settings():
+    return [os.environ.get(name) for name in ("STAGE", "PASSWORD", "UNRELATED")]
+task = ray.remote(resources={"far": 1})(settings)
+print("same", ray.get(task.remote()) == [*settings()[:2], None], settings()[0])
+print("own", ray.get(task.options(runtime_env={"env_vars": {"STAGE": "test"}}).remote())[0])
+print(ray.get_runtime_context().runtime_env)
+"""
+
+
+@pytest.mark.long(ci=True)
+@pytest.mark.parametrize(
+    "command",
+    [
+        "uv run --env-file a.env --env-file=b.env main.py",
+        "UV_ENV_FILE='a.env b.env' uv run --no-project --python python main.py",
+    ],
+)
+def test_tasks_get_the_variables_of_env_files_and_listings_do_not(head: Node, project: Path, command: str) -> None:
+    (project / "a.env").write_text("STAGE=production\n")
+    (project / "b.env").write_text("export PASSWORD='hunter2 ${STAGE}\nUNRELATED=1'\n")
+    (project / "main.py").write_text(SETTINGS)
+    said = submit(head, project, f"UNRELATED=1 {command}")
+    assert "same True production" in said and "own test" in said
+    listings = [head.must("list", kind, "--json") for kind in ("jobs", "tasks", "workers")]
+    assert "hunter2" not in "".join([said, *listings, repr(client_of(head).list_jobs())])
+
+
+@pytest.mark.long
+def test_options_of_uv_that_other_nodes_do_not_follow_give_warnings(
+    head: Node, project: Path, variables: dict[str, str], tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    other = wheel(tmp_path_factory.mktemp("other"), "locked", "2.0", "V = 2")
+    options = f"--no-sync --config-file {variables['UV_CONFIG_FILE']} --env-file /dev/null"
+    said = submit(head, project, f"uv sync && uv pip install --python .venv {other} && uv run {options} main.py")
+    assert "other versions than uv.lock, such as locked 2.0." in said
+    assert "without the option --config-file" in said and "variables of the env file /dev/null" in said
+    assert "Warning" not in submit(head, project, "uv run --isolated --trusted-host example.invalid main.py")
+
+
+@pytest.mark.long(ci=True)
+@pytest.mark.skipif(not (ROOT / ".bin/pixi").exists(), reason="pixi is missing: make .bin/pixi.built installs it")
+@pytest.mark.parametrize("command", ["pixi run start", "pixi run {python} main.py"])
+def test_a_pixi_project_may_replace_pythonpath(head: Node, tmp_path: Path, command: str) -> None:
+    python = os.path.realpath(sys.executable)  # It stands for the project's own, which is no virtual environment.
+    (tmp_path / "pixi.toml").write_text(f"""
+activation.env.PYTHONPATH = "$PIXI_PROJECT_ROOT/src"
+tasks.start = "{python} main.py"
+
+[workspace]
+channels = []
+platforms = ["linux-64", "linux-aarch64", "osx-arm64"]
+""")
+    (tmp_path / "src").mkdir()
+    (tmp_path / "src/shop.py").touch()
+    (tmp_path / "main.py").write_text("""
+import os, subprocess, sys, ray
+def found():
+    program = "import ray, shop; print(ray.__name__, end='')"
+    return subprocess.check_output([sys.executable, "-c", program], text=True), os.environ["PYTHONUSERBASE"]
+print("got", *found(), *ray.get(ray.remote(resources={"far": 1})(found).remote()))
+""")
+    fields = {"py_executable": f"pixi run {python}", "env_vars": {"PYTHONUSERBASE": "/base"}}
+    assert "got mobula.ray /base mobula.ray /base" in submit(head, tmp_path, command.format(python=python), **fields)

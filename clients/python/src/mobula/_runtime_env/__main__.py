@@ -80,7 +80,7 @@ def _withdraw_supply() -> None:
 
 def _offer_to(command: Sequence[str]) -> None:
     """Gives the interpreter of py_executable what it may lack."""
-    os.environ.update(supply.variables(os.environ))
+    supply.offer()
     if os.path.basename(command[0]) in ("uv", "pixi") and "run" in command and _has_project():
         os.environ.pop("VIRTUAL_ENV", None)  # uv would warn that it is not the project's.
     else:
@@ -132,6 +132,8 @@ def main() -> NoReturn:
         os.environ.update(variables)
         if env.get("py_executable"):
             _offer_to(command)
+            if any(os.path.basename(word) == "pixi" for word in command):
+                options = [*options, supply.RESTORE_PATH]
         os.execvpe(launcher[0], [*launcher, *options, "-m", "mobula._zygote"], os.environ)
     except (SetupError, OSError, takeover.TakeoverError) as e:
         _refuse(f"{command[0]}: {e}" if isinstance(e, OSError) and command else str(e))

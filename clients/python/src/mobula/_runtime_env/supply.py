@@ -13,6 +13,9 @@ from collections.abc import Mapping
 VARIABLE = "MOBULA_SUPPLIED"
 """The variable with an entry NAME=DIRECTORY for each supplied module."""
 
+RESTORE_PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_site", "restore_path.py")
+"""A script that puts Mobula's entries back into PYTHONPATH, and then runs Python with its arguments."""
+
 _SITE = "/mobula/_runtime_env/_site"
 _RAY = "/mobula/ray/_path"
 _MODULES = ("mobula", "mobula_ray", "cloudpickle", "google.protobuf", "google._upb")
@@ -26,7 +29,7 @@ def variables(environment: Mapping[str, str]) -> dict[str, str]:
     for name in _MODULES:
         try:
             spec = find_spec(name)
-        except ImportError:  # Its parent is missing.
+        except (ImportError, ValueError):  # Its parent is missing, or a test has replaced it by a mock.
             continue
         if spec and (place := next(iter(spec.submodule_search_locations or ()), spec.origin)):
             homes[name] = os.path.dirname(place)
@@ -34,6 +37,11 @@ def variables(environment: Mapping[str, str]) -> dict[str, str]:
         VARIABLE: os.pathsep.join(f"{name}={home}" for name, home in homes.items()),
         "PYTHONPATH": os.pathsep.join(filter(None, [homes["mobula"] + _SITE, _other_entries(environment)])),
     }
+
+
+def offer() -> None:
+    """Supplies Mobula to the subprocesses that this process starts from now on."""
+    os.environ.update(variables(os.environ))
 
 
 def extend_path(path: str) -> str:

@@ -13,6 +13,7 @@ import os
 import sys
 from types import ModuleType
 
+from mobula._runtime_env import supply
 from mobula._session.process import process
 from mobula._version import __version__
 from mobula.ray import _hook, _wheel
@@ -48,6 +49,7 @@ def use(libraries: str) -> None:
     if os.environ.get(VARIABLE):
         os.environ[VARIABLE] = libraries
     _hook.install()
+    supply.offer()  # A subprocess may use an environment that lacks Mobula.
 
 
 def activate() -> ModuleType:

@@ -52,10 +52,19 @@ def _is_pip() -> bool:
     return os.path.basename(program).rstrip("0123456789.") == "pip"
 
 
+def _follow_choice(homes: "dict[str, str]") -> None:
+    """Makes ``ray`` mean Mobula where the parent has the package mobula-ray, and this environment has only Mobula."""
+    has_path = any(entry.endswith("/mobula/ray/_path") for entry in sys.path)
+    if os.environ.get("MOBULA_RAY", "").startswith("libraries=") and not (has_path or _has("mobula_ray") or _is_pip()):
+        sys.path.insert(0, homes["mobula"] + "/mobula/ray/_path")
+
+
 def _supply() -> None:
     words = os.environ.get("MOBULA_SUPPLIED", "").split(os.pathsep)
     homes = dict(word.split("=", 1) for word in words if "=" in word)
     has_mobula = _has("mobula")
+    if has_mobula and "mobula_ray" in homes:
+        _follow_choice(homes)
     if "mobula" not in homes or (has_mobula and _has("cloudpickle") and _has("google")):
         return
     if not has_mobula and _is_pip():  # pip would take Ray for installed, and leave out the packages of its extras.
