@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/mobula-dev/mobula/nodemanager/pure/activity"
 )
 
 func names(devices []Device) []string {
@@ -180,6 +182,24 @@ func TestAGPUThatSleepsIsFoundByItsUUID(t *testing.T) {
 	}
 }
 
+func TestAMissingFigureKeepsTheOthers(t *testing.T) {
+	t.Parallel()
+	const output = "GPU-a, [N/A], 1, 2\nGPU-b, 50, [N/A], [N/A]\n[Unknown Error], 9, 9, 9\n" +
+		"GPU-d, [Not Supported], [Insufficient Permissions], 8\nGPU-e, 25, 3, 4\n"
+	want := []activity.DeviceLoad{
+		{UUID: "GPU-a", Utilization: activity.UnknownUtilization, MemoryBytes: 1 << 20, MemoryCapacityBytes: 2 << 20},
+		{UUID: "GPU-b", Utilization: 0.5},
+		{},
+		{},
+		{UUID: "GPU-e", Utilization: 0.25, MemoryBytes: 3 << 20, MemoryCapacityBytes: 4 << 20},
+	}
+	got, known := (&Monitor{count: 5}).Parse([]byte(output))
+	if !known || !slices.Equal(got.Devices, want) || got.Busy != 0.75 || got.MemoryBytes != 4<<20 ||
+		got.MemoryCapacityBytes != 6<<20 {
+		t.Errorf("got %+v, %t", got, known)
+	}
+}
+
 func TestTheLoadIsThatOfTheNodesGPUs(t *testing.T) {
 	t.Parallel()
 	const output = "GPU-aa, 50, 1, 10\nGPU-bb, 25, 2, 10\r\nGPU-cc, [N/A], 3, 10\nnonsense\n"
@@ -189,7 +209,8 @@ func TestTheLoadIsThatOfTheNodesGPUs(t *testing.T) {
 	}{
 		{Monitor{count: 2}, 0.75, 3},
 		{Monitor{count: 1, visible: new("GPU-b,0")}, 0.25, 2},
-		{Monitor{count: 3}, 0, 0},
+		{Monitor{count: 3}, 0.75, 6},
+		{Monitor{count: 2, visible: new("MIG-dd,1")}, 0.25, 2},
 		{Monitor{count: 1, visible: new("MIG-dd")}, 0, 0},
 		{Monitor{count: 1, visible: new("7")}, 0, 0},
 	} {

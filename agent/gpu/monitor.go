@@ -35,37 +35,49 @@ func (m *Monitor) Command() (path string, args []string) {
 	}
 }
 
-// Parse returns the load of the node's GPUs. It returns false if a figure is missing, as it is for a MIG instance.
-func (m *Monitor) Parse(output []byte) (activity.GPULoad, bool) {
+// Parse returns the load of the node's GPUs, with each figure that is a number. nvidia-smi prints "[N/A]" for the
+// utilization of a GPU in MIG mode, and for the memory of one that uses the machine's. It has no line for a MIG
+// instance. Parse returns false if there is no figure at all.
+func (m *Monitor) Parse(output []byte) (load activity.GPULoad, known bool) {
 	var devices []Device
-	figures := make(map[string][]string)
+	figures := make(map[string][3]string)
 	for line := range strings.Lines(string(output)) {
 		if fields := strings.Split(strings.TrimSpace(line), ", "); len(fields) == 4 {
-			devices, figures[fields[0]] = append(devices, Device{UUID: fields[0]}), fields[1:]
+			devices = append(devices, Device{UUID: fields[0]})
+			if strings.HasPrefix(fields[0], "GPU-") { // The UUID of a broken GPU can be missing too.
+				figures[fields[0]] = [3]string(fields[1:])
+			}
 		}
 	}
 	if m.visible != nil {
 		devices = Visible(devices, *m.visible)
 	}
-	var load activity.GPULoad
 	for _, d := range devices[:min(len(devices), m.count)] {
-		if figures[d.UUID] == nil {
-			return activity.GPULoad{}, false
-		}
-		var n [3]uint64
-		for i, text := range figures[d.UUID] {
-			var err error
-			if n[i], err = strconv.ParseUint(text, 10, 32); err != nil {
-				return activity.GPULoad{}, false
-			}
-		}
-		device := activity.DeviceLoad{
-			UUID: d.UUID, Utilization: float64(n[0]) / 100, MemoryBytes: n[1] << 20, MemoryCapacityBytes: n[2] << 20,
-		}
+		device := parseFigures(d.UUID, figures[d.UUID])
+		known = known || device.UUID != ""
 		load.Devices = append(load.Devices, device)
-		load.Busy += device.Utilization
+		load.Busy += max(device.Utilization, 0)
 		load.MemoryBytes += float64(device.MemoryBytes)
 		load.MemoryCapacityBytes += float64(device.MemoryCapacityBytes)
 	}
-	return load, len(devices) > 0
+	return load, known
+}
+
+// parseFigures returns the load of one GPU, or the zero value if nothing is known. The two sizes count only together.
+func parseFigures(uuid string, figures [3]string) activity.DeviceLoad {
+	percent, percentErr := strconv.ParseUint(figures[0], 10, 32)
+	used, usedErr := strconv.ParseUint(figures[1], 10, 32)
+	total, totalErr := strconv.ParseUint(figures[2], 10, 32)
+	hasMemory := usedErr == nil && totalErr == nil
+	if percentErr != nil && !hasMemory {
+		return activity.DeviceLoad{}
+	}
+	d := activity.DeviceLoad{UUID: uuid, Utilization: activity.UnknownUtilization}
+	if percentErr == nil {
+		d.Utilization = float64(percent) / 100
+	}
+	if hasMemory {
+		d.MemoryBytes, d.MemoryCapacityBytes = used<<20, total<<20
+	}
+	return d
 }

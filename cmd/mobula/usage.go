@@ -80,8 +80,13 @@ func seriesOf(u *mobulav1.NodeUsage) []series {
 	if u.GetGpus() > 0 {
 		all = append(all, series{"GPUs reserved", "gpus_reserved", u.GetGpusReserved(), u.GetGpus(), false})
 	}
-	if u.GetGpuMemoryCapacityBytes() > 0 {
-		all = append(all, series{"GPUs busy", "gpus_used", u.GetGpusUsed(), u.GetGpus(), false},
+	hasMemory := u.GetGpuMemoryCapacityBytes() > 0
+	// An older node lists no devices, and has either all figures or none.
+	if devices := u.GetGpuDevices(); slices.ContainsFunc(devices, hasUtilization) || len(devices) == 0 && hasMemory {
+		all = append(all, series{"GPUs busy", "gpus_used", u.GetGpusUsed(), u.GetGpus(), false})
+	}
+	if hasMemory {
+		all = append(all,
 			series{"GPU memory", "gpu_memory_bytes", u.GetGpuMemoryBytes(), u.GetGpuMemoryCapacityBytes(), true})
 	}
 	return all

@@ -93,27 +93,31 @@ func printOveruse(out *textWriter, functions []*mobulav1.FunctionProgress) {
 	}
 }
 
+func hasUtilization(g *mobulav1.GPUUsage) bool { return g.GetUuid() != "" && g.GetUtilization() >= 0 }
+
 func gpuColumns() []column[*mobulav1.GPUUsage] {
 	type row = *mobulav1.GPUUsage
-	measured := func(none any, value func(row) any) func(row) any {
+	measured := func(known func(row) bool, none any, value func(row) any) func(row) any {
 		return func(g row) any {
-			if g.GetUuid() == "" {
+			if !known(g) {
 				return none
 			}
 			return value(g)
 		}
 	}
+	hasMemory := func(g row) bool { return g.GetMemoryCapacityBytes() > 0 }
+	percent := func(g row) any { return fmt.Sprintf("%.0f%%", 100*g.GetUtilization()) }
 	used := func(g row) any { return bytesCount(g.GetMemoryBytes()) }
 	capacity := func(g row) any { return bytesCount(g.GetMemoryCapacityBytes()) }
 	return []column[row]{
 		{"GPU", "index", func(g row) any { return g.GetIndex() }},
 		{"", "uuid", func(g row) any { return g.GetUuid() }},
-		{"BUSY", "", measured("", func(g row) any { return fmt.Sprintf("%.0f%%", 100*g.GetUtilization()) })},
-		{"MEMORY", "", measured("", used)},
-		{"OF", "", measured("", capacity)},
-		{"", "utilization", measured(nil, func(g row) any { return g.GetUtilization() })},
-		{"", "memory_bytes", measured(nil, used)},
-		{"", "memory_capacity_bytes", measured(nil, capacity)},
+		{"BUSY", "", measured(hasUtilization, "", percent)},
+		{"MEMORY", "", measured(hasMemory, "", used)},
+		{"OF", "", measured(hasMemory, "", capacity)},
+		{"", "utilization", measured(hasUtilization, nil, func(g row) any { return g.GetUtilization() })},
+		{"", "memory_bytes", measured(hasMemory, nil, used)},
+		{"", "memory_capacity_bytes", measured(hasMemory, nil, capacity)},
 		{"ASSIGNED TO", "holders", func(g row) any { return workOf(g.GetHolders()) }},
 	}
 }

@@ -32,11 +32,12 @@ func (s *Server) addGPUs(ctx context.Context, page *exposition.Page) error {
 
 func addGPU(page *exposition.Page, g *mobulav1.GPUUsage) {
 	index := label{Name: "GpuIndex", Value: strconv.Itoa(int(g.GetIndex()))}
-	if g.GetUuid() != "" {
-		uuid := label{Name: "GpuUuid", Value: g.GetUuid()}
-		used, capacity := float64(g.GetMemoryBytes()), float64(g.GetMemoryCapacityBytes())
+	uuid := label{Name: "GpuUuid", Value: g.GetUuid()}
+	if g.GetUuid() != "" && g.GetUtilization() >= 0 {
 		page.Gauge("ray_node_gpus_utilization", "Utilization of a GPU, in per cent.",
 			math.Round(100*g.GetUtilization()), index, uuid)
+	}
+	if used, capacity := float64(g.GetMemoryBytes()), float64(g.GetMemoryCapacityBytes()); capacity > 0 {
 		// Ray's dashboards expect MiB.
 		page.Gauge("ray_node_gram_used", "Memory in use on a GPU, in MiB.", used/(1<<20), index, uuid)
 		page.Gauge("ray_node_gram_available", "Free memory of a GPU, in MiB.", (capacity-used)/(1<<20), index, uuid)

@@ -23,7 +23,7 @@ const (
 // waits for a broken GPU driver cannot be killed, and such processes would pile up.
 func (us *UsageSampler) WatchGPUs(pool workers.Pool) {
 	path, args := us.Config.GPUMonitor.Command()
-	for {
+	for warned := false; ; {
 		ctx, cancel := context.WithTimeout(us.Ctx, gpuTimeout)
 		output, err := pool.Output(ctx, path, args...)
 		cancel()
@@ -38,6 +38,10 @@ func (us *UsageSampler) WatchGPUs(pool workers.Pool) {
 		if errors.Is(err, context.DeadlineExceeded) {
 			us.Log.Warn("the load of the GPUs is no longer measured, because the program hangs", "program", path)
 			return
+		}
+		if (err != nil || !known) && !warned && us.Ctx.Err() == nil {
+			warned = true
+			us.Log.Info("the program reports no load for the node's GPUs", "program", path, "error", err)
 		}
 		select {
 		case <-us.Ctx.Done():

@@ -27,7 +27,11 @@ type GPULoad struct {
 	Devices []DeviceLoad
 }
 
-// DeviceLoad is the load of one GPU. The fields are those of mobulav1.GPUUsage.
+// UnknownUtilization is the utilization of a GPU that reports only its memory. Readers must accept any negative number.
+const UnknownUtilization = -1
+
+// DeviceLoad is the load of one GPU. The fields are those of mobulav1.GPUUsage. If the GPU does not report its memory,
+// the capacity is 0. If it reports nothing, the UUID is empty too.
 type DeviceLoad struct {
 	UUID                             string
 	Utilization                      float64

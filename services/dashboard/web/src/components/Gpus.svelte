@@ -2,6 +2,7 @@
 <script lang="ts">
 import type { GPUUsageJson, NodeUsageJson } from "../gen/mobula/v1/activity_pb";
 import { num, percent, size } from "../lib/format";
+import { hasUtilization } from "../lib/usage";
 import Card from "./Card.svelte";
 import Id from "./Id.svelte";
 import Running from "./Running.svelte";
@@ -11,15 +12,16 @@ type Row = GPUUsageJson & { nodeId: string | undefined };
 
 const { nodes }: { nodes: NodeUsageJson[] } = $props();
 const rows = $derived(nodes.flatMap(({ nodeId, gpuDevices = [] }) => gpuDevices.map((gpu) => ({ ...gpu, nodeId }))));
+const hasMemory = (gpu: Row) => num(gpu.memoryCapacityBytes) > 0;
 const measured = (of: "utilization" | "memoryBytes" | "memoryCapacityBytes") => (gpu: Row) =>
-  gpu.uuid ? num(gpu[of]) : undefined;
+  (of === "utilization" ? hasUtilization : hasMemory)(gpu) ? num(gpu[of]) : undefined;
 </script>
 
 {#snippet node(gpu: Row)}<Id kind="node" id={gpu.nodeId} />{/snippet}
 {#snippet holders(gpu: Row)}{#if gpu.holders}<Running work={gpu.holders} />{:else}<span class="muted">nothing</span>{/if}{/snippet}
 
 {#if rows.length}
-  <Card title="GPUs" note={rows.every((gpu) => gpu.uuid) ? "" : "The load is shown where nvidia-smi reports it."} command={["usage"]}>
+  <Card title="GPUs" note={rows.every((gpu) => hasUtilization(gpu) && hasMemory(gpu)) ? "" : "The load is shown where nvidia-smi reports it."} command={["usage"]}>
     <Table
       name="GPUs"
       {rows}

@@ -6,7 +6,7 @@ import { amount, duration, num, plural, size, time } from "../lib/format";
 import { isSilent, nodeName } from "../lib/problems";
 import { useSource } from "../lib/query.svelte";
 import { seriesColor } from "../lib/theme.svelte";
-import { latest } from "../lib/usage";
+import { knownUtilizations, latest } from "../lib/usage";
 import Action from "./Action.svelte";
 import Id from "./Id.svelte";
 import Meter from "./Meter.svelte";
@@ -55,8 +55,11 @@ const gauges = $derived.by(() => {
       color,
     },
   ];
+  const busy = usage &&
+    knownUtilizations(usage).includes(true) && [
+      { name: "GPU busy", used: latest(usage, "gpusUsed"), total: num(usage.gpus), format: tenths, color },
+    ];
   const gpus = usage?.gpuMemoryCapacityBytes && [
-    { name: "GPU busy", used: latest(usage, "gpusUsed"), total: num(usage.gpus), format: tenths, color },
     {
       name: "GPU memory used",
       used: latest(usage, "gpuMemoryBytes"),
@@ -65,7 +68,7 @@ const gauges = $derived.by(() => {
       color,
     },
   ];
-  return [...reserved, ...(measured ?? []), ...(gpus || [])];
+  return [...reserved, ...(measured ?? []), ...(busy || []), ...(gpus || [])];
 });
 
 async function drain(): Promise<void> {

@@ -3,7 +3,7 @@
 import type { NodeUsageJson } from "../gen/mobula/v1/activity_pb";
 import type { NodeInfoJson } from "../gen/mobula/v1/state_pb";
 import { figure, size, sum } from "../lib/format";
-import { oneForEachMachine, total } from "../lib/usage";
+import { knownUtilizations, oneForEachMachine, total } from "../lib/usage";
 import Chart from "./Chart.svelte";
 
 const { nodes, known = [] }: { nodes: NodeUsageJson[]; known: NodeInfoJson[] | undefined } = $props();
@@ -13,6 +13,7 @@ const times = $derived(series.unixS);
 const measured = $derived(total(machines, times));
 const gpus = $derived(sum(nodes, (node) => node.gpus));
 const gpuMemory = $derived(sum(nodes, (node) => node.gpuMemoryCapacityBytes));
+const utilizations = $derived(nodes.flatMap(knownUtilizations));
 const tenths = (value: number) => figure(Math.round(value * 10) / 10);
 </script>
 
@@ -28,7 +29,7 @@ const tenths = (value: number) => figure(Math.round(value * 10) / 10);
       limit={sum(nodes, (node) => node.cpusOffered ?? node.cpus)}
       lines={[{ name: "busy", values: measured.cpusUsed }, { name: "reserved", values: series.cpusReserved, dashed: true }]}
     />
-    {#if gpuMemory}
+    {#if utilizations.includes(true)}
       <Chart
         title="GPUs"
         {times}
@@ -36,9 +37,11 @@ const tenths = (value: number) => figure(Math.round(value * 10) / 10);
         limit={gpus}
         lines={[{ name: "busy", values: series.gpusUsed }, { name: "reserved", values: series.gpusReserved, dashed: true }]}
       />
-      <Chart title="GPU memory" {times} format={size} limit={gpuMemory} lines={[{ name: "used", values: series.gpuMemoryBytes }]} />
     {:else if gpus}
       <Chart title="GPUs" {times} format={tenths} limit={gpus} lines={[{ name: "reserved", values: series.gpusReserved }]} />
+    {/if}
+    {#if gpuMemory}
+      <Chart title="GPU memory" {times} format={size} limit={gpuMemory} lines={[{ name: "used", values: series.gpuMemoryBytes }]} />
     {/if}
     <Chart
       title="Machine memory"
@@ -55,8 +58,8 @@ const tenths = (value: number) => figure(Math.round(value * 10) / 10);
       lines={[{ name: "used", values: series.storeBytes }, { name: "on disk", values: series.spilledBytes, dashed: true }]}
     />
   </div>
-  {#if gpuMemory && nodes.some((node) => node.gpus && !node.gpuMemoryCapacityBytes)}
-    <p class="muted">Some nodes cannot measure the load of their GPUs, which therefore do not count as busy.</p>
+  {#if utilizations.includes(true) && utilizations.includes(false)}
+    <p class="muted">Some GPUs do not report their load, and therefore do not count as busy.</p>
   {/if}
 {/if}
 

@@ -1,4 +1,4 @@
-import type { GetUsageResponseJson, NodeUsageJson } from "../gen/mobula/v1/activity_pb";
+import type { GetUsageResponseJson, GPUUsageJson, NodeUsageJson } from "../gen/mobula/v1/activity_pb";
 import type { NodeInfoJson } from "../gen/mobula/v1/state_pb";
 import { CLUSTER } from "../source/methods";
 import { num } from "./format";
@@ -86,4 +86,14 @@ export function total(nodes: NodeUsageJson[], times = timesOf(nodes)): Record<Se
     });
   }
   return { ...sums, unixS: times };
+}
+
+/** Reports whether a GPU's utilization is known. That of a GPU in MIG mode is not. */
+export function hasUtilization(gpu: GPUUsageJson): boolean {
+  return Boolean(gpu.uuid) && num(gpu.utilization) >= 0;
+}
+
+/** Returns whether the utilization of each GPU is known. An older node lists no GPUs, and has all figures or none. */
+export function knownUtilizations(node: NodeUsageJson): boolean[] {
+  return node.gpuDevices?.map(hasUtilization) ?? (node.gpus ? [Boolean(node.gpuMemoryCapacityBytes)] : []);
 }
