@@ -67,6 +67,7 @@ type Config struct {
 	// "auto".
 	Discoverable bool
 	unlisted     bool // programs find the node only by the HOST:PORT of its cluster, as for a test cluster
+	driver       int  // the process of the program for which alone the node runs, or 0
 	// CPUs is the number of CPUs that tasks may use. 0 means the number that the machine or container allows this
 	// process.
 	CPUs float64

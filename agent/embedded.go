@@ -54,6 +54,8 @@ func ServeEmbedded(child *takeover.Child, cfg Config) error {
 	cfg.OwnerGone, cfg.Lost = end, func(error) { end() }
 	if child.Settings[KeptSetting] != "" {
 		cfg.Shutdown, cfg.unlisted = func(string) { end() }, true
+	} else {
+		cfg.driver = os.Getppid()
 	}
 	signal.Ignore(syscall.SIGTTOU) // The node writes warnings to the terminal from a background process group.
 	a, err := Open(context.Background(), cfg)

@@ -89,6 +89,7 @@ func (a *Agent) openGroups(c *capacity) error {
 	if err != nil {
 		return err
 	}
+	cfg.Driver = a.cfg.driver
 	if a.groups, err = cgroup.Open(cfg, a.log); err != nil || !cfg.Isolate {
 		return err
 	}

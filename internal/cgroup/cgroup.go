@@ -12,6 +12,9 @@
 // The kernel's limit is only an additional safeguard, because the node always polls the memory of each limited worker.
 // If a group cannot be created, the node therefore logs a warning and continues.
 //
+// A node that starts in the group "others" of another node puts its directory beside that node's. The node that exits
+// first passes its processes on to the other's group "others".
+//
 // The node holds a file lock on its directory. Close removes the directory, and the node's guard does so after a crash.
 // If both are killed, the next node in the same group removes the directories that nobody has locked.
 package cgroup
@@ -22,6 +25,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/mobula-dev/mobula/internal/platform"
 )
@@ -37,11 +41,16 @@ const (
 	Version2 Way = "control groups of version 2"
 	Version1 Way = "control groups of version 1"
 	Polling  Way = "polling and priorities"
+	// Version2WithoutCPU is the way of isolation in a group that lacks the controller cpu.
+	Version2WithoutCPU Way = "control groups of version 2 for memory, and a lower priority for workers"
 )
 
 // Config says what a node asks for. The zero value asks only for the memory limits of single workers.
 type Config struct {
-	// Isolate puts every worker into a group, and reserves CPUs and memory for the node. The other fields need it.
+	// Driver is the process of the program for which alone the node runs, or 0. The node may move it and its
+	// descendants even without isolation.
+	Driver int
+	// Isolate puts every worker into a group, and reserves CPUs and memory for the node. The fields below need it.
 	Isolate bool
 	// Path is the directory of a group of version 2 that replaces the node's own group. It may be empty.
 	Path string
@@ -104,6 +113,9 @@ func Probe(cfg Config) (Way, error) {
 	if err != nil {
 		return Polling, err
 	}
+	if cfg.Isolate && l.CPU == "" {
+		return Version2WithoutCPU, nil
+	}
 	return l.Way, nil
 }
 
@@ -128,9 +140,17 @@ func Open(cfg Config, log *slog.Logger) (Groups, error) {
 func locate(cfg Config) (layout, error) {
 	l, err := readLayout(cfg)
 	if err == nil && cfg.Isolate && l.Way == Version2 && awaitRemovalIfAbandoned(filepath.Dir(l.Home)) {
-		return readLayout(cfg)
+		l, err = readLayout(cfg)
 	}
-	return l, err
+	if err != nil || l.Way != Version2 {
+		return l, err
+	}
+	l = l.besideOtherNode()
+	// Before version 252, systemd gives users only the controller memory. A group that the user has named must have both.
+	if cfg.Path == "" && !slices.Contains(words(filepath.Dir(l.Memory), "cgroup.controllers"), "cpu") {
+		l.CPU = ""
+	}
+	return l, nil
 }
 
 // readLayout returns the layout for the group in which this process is now.

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -155,6 +156,20 @@ func lock(dir string) (*os.File, error) {
 	return f, nil
 }
 
+// awaitLock locks a directory, and returns the function that unlocks it. After cleanUpTimeout it returns without the
+// lock, because the holder may be suspended.
+func awaitLock(dir string) (release func()) {
+	for deadline := time.Now().Add(cleanUpTimeout); ; time.Sleep(2 * time.Millisecond) {
+		f, err := lock(dir)
+		if err == nil {
+			return func() { _ = f.Close() } // Nothing was written.
+		}
+		if !errors.Is(err, unix.EWOULDBLOCK) || time.Now().After(deadline) {
+			return func() {}
+		}
+	}
+}
+
 // createLocked creates a node's directory and locks it. Until then, another node may remove the directory as abandoned,
 // so createLocked retries.
 func createLocked(dir string) (f *os.File, err error) {
@@ -173,12 +188,16 @@ func createLocked(dir string) (f *os.File, err error) {
 	return nil, err
 }
 
+// nodeDirs returns the directories of the nodes in a group.
+func nodeDirs(parent string) []string {
+	return slices.DeleteFunc(subgroups(parent), func(dir string) bool {
+		return !strings.HasPrefix(filepath.Base(dir), topPrefix)
+	})
+}
+
 // removeAbandoned removes the empty groups that dead nodes have left in a group.
 func removeAbandoned(parent string) {
-	for _, dir := range subgroups(parent) {
-		if !strings.HasPrefix(filepath.Base(dir), topPrefix) {
-			continue
-		}
+	for _, dir := range nodeDirs(parent) {
 		if f, err := lock(dir); err == nil {
 			_ = removeEmpty(dir) // A later node tries again.
 			_ = f.Close()        // Nothing was written.

@@ -30,14 +30,16 @@ type group struct {
 
 // Enter implements Group.
 func (g *group) Enter(pid int) {
+	hasShare := false
 	if g.tree.prepare() == nil {
 		err := g.create(pid)
-		if err == nil || errors.Is(err, unix.ESRCH) { // The process may have exited.
+		if errors.Is(err, unix.ESRCH) { // The process has exited.
 			return
 		}
 		g.tree.warn(err)
+		hasShare = err == nil && g.tree.layout.CPU != ""
 	}
-	if g.tree.cfg.Isolate {
+	if g.tree.cfg.Isolate && !hasShare {
 		lowerPriority(pid)
 	}
 }
@@ -65,7 +67,7 @@ func (g *group) SetCPUs(cpus float64) {
 }
 
 func (g *group) setCPUs(cpus float64) error {
-	if g.dirs == nil || !g.tree.cfg.Isolate {
+	if g.dirs == nil || g.tree.layout.CPU == "" {
 		return nil
 	}
 	return g.tree.layout.version().setCPUs(g.dirs[len(g.dirs)-1], cpus)

@@ -21,7 +21,7 @@ const (
 type layout struct {
 	Way Way
 	// Memory and CPU are the node's directories in the hierarchies of those controllers. In version 2, they are equal.
-	// CPU is empty without isolation.
+	// CPU is empty without isolation, and without that controller.
 	Memory, CPU string
 	// Home is the group to which the node returns.
 	Home string
@@ -53,6 +53,22 @@ func newLayout(cfg Config, groups, mounts string) (layout, error) {
 		l.CPU = l.Memory
 	}
 	return l, nil
+}
+
+// besideOtherNode returns the layout that the node would have if no other node had moved it into a group "others".
+func (l layout) besideOtherNode() layout {
+	top := filepath.Dir(l.Home)
+	if filepath.Base(l.Home) != othersName || !strings.HasPrefix(filepath.Base(top), topPrefix) {
+		return l
+	}
+	if filepath.Dir(l.Memory) == l.Home {
+		l.Memory = filepath.Join(filepath.Dir(top), filepath.Base(l.Memory))
+	}
+	if l.CPU != "" {
+		l.CPU = l.Memory
+	}
+	l.Home = filepath.Dir(top)
+	return l
 }
 
 // ownGroup returns the directory of this process's group for a controller of version 1, or in version 2 if controller
@@ -116,12 +132,22 @@ func (l layout) version() version {
 	return version2{l}
 }
 
+// excludeOtherNodes keeps the nodes of one group from creating or removing their directories at the same time, because
+// they pass processes to each other. The caller must call the result.
+func (l layout) excludeOtherNodes() (release func()) {
+	if l.Way != Version2 {
+		return func() {}
+	}
+	return awaitLock(filepath.Dir(l.Memory))
+}
+
 // remove removes the node's directories, if they exist.
 func (l layout) remove() error {
 	var errs []error
 	for _, top := range l.tops() {
 		errs = append(errs, killAndRemove(filepath.Join(top, workersName)))
 	}
+	defer l.excludeOtherNodes()()
 	errs = append(errs, l.version().leave())
 	for _, top := range l.tops() {
 		errs = append(errs, removeEmpty(top))

@@ -57,3 +57,20 @@ func TestWithoutIsolationOnlyALimitedWorkerHasAGroup(t *testing.T) {
 		t.Error("the wrong worker has a group")
 	}
 }
+
+func TestOnlyANodeAmongTheOthersOfAnotherNodeGoesBesideIt(t *testing.T) {
+	t.Parallel()
+	const unit, other = "/sys/fs/cgroup/unit", "/mobula-node-A"
+	for _, c := range []struct{ own, path, base, home string }{
+		{other + "/others", "", unit, unit},
+		{other + "/others", "/p", "/p", unit},
+		{other + "/workers/1", "", unit + other + "/workers/1", unit + other + "/workers/1"},
+		{"/others", "", unit + "/others", unit + "/others"},
+	} {
+		l, err := newLayout(Config{Isolate: true, Path: c.path}, "0::/unit"+c.own+"\n", mounts2)
+		if l = l.besideOtherNode(); err != nil || filepath.Dir(l.Memory) != c.base || l.CPU != l.Memory ||
+			l.Home != c.home {
+			t.Errorf("in %s, the layout is %+v, %v", c.own, l, err)
+		}
+	}
+}

@@ -86,6 +86,9 @@ func (t *tree) prepare() error {
 			}
 		}
 		switch {
+		case t.err == nil && t.cfg.Isolate && t.layout.CPU == "":
+			t.log.Warn("the node's control group lacks the controller cpu, so workers get memory limits and a lower "+
+				"priority instead of shares of the CPUs", "directory", t.layout.Memory)
 		case t.err == nil:
 			t.log.Info("workers get control groups", "way", t.layout.Way, "directory", t.layout.Memory)
 		case !t.cfg.Isolate:
@@ -99,6 +102,7 @@ func (t *tree) prepare() error {
 }
 
 func (t *tree) create() error {
+	defer t.layout.excludeOtherNodes()()
 	for _, top := range t.layout.tops() {
 		removeAbandoned(filepath.Dir(top))
 		lock, err := createLocked(top)

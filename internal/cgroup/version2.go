@@ -52,16 +52,17 @@ func (v version2) check(cfg Config) error {
 		}
 	}
 	// A memory limit on a single task does not justify moving other processes, such as the user's shell.
+	isForeign := func(pid int) bool { return isOutside(pid, cmp.Or(cfg.Driver, os.Getpid())) }
 	if !cfg.Isolate && !v.isRoot() && slices.ContainsFunc(members(base), isForeign) {
 		return fmt.Errorf("%s also has other processes than the node's, which only resource isolation moves", base)
 	}
 	return nil
 }
 
-// isForeign reports whether a process is neither this process nor one of its descendants, and has not exited.
-func isForeign(pid int) bool {
+// isOutside reports whether a process is neither the ancestor nor one of its descendants, and has not exited.
+func isOutside(pid, ancestor int) bool {
 	m := machine.This()
-	for pid != os.Getpid() {
+	for pid != ancestor {
 		if pid == 0 {
 			return true
 		}
@@ -75,16 +76,8 @@ func isForeign(pid int) bool {
 
 func (v version2) arrange(cfg Config) error {
 	top := v.Memory
-	node, others, workers := filepath.Join(
-		top,
-		nodeName,
-	), filepath.Join(
-		top,
-		othersName,
-	), filepath.Join(
-		top,
-		workersName,
-	)
+	node, others := filepath.Join(top, nodeName), filepath.Join(top, othersName)
+	workers := filepath.Join(top, workersName)
 	err := cmp.Or(os.Mkdir(node, dirMode), os.Mkdir(others, dirMode), os.Mkdir(workers, dirMode))
 	if err == nil && (cfg.Isolate || !v.isRoot()) {
 		err = move(os.Getpid(), node)
@@ -100,11 +93,16 @@ func (v version2) arrange(cfg Config) error {
 	if err != nil || !cfg.Isolate {
 		return err
 	}
+	if v.CPU != "" {
+		err = cmp.Or(
+			write(top, "cpu.weight", int(min(threadWeight*cfg.CPUs, weightMax))),
+			v.setCPUs(node, cfg.ReservedCPUs),
+			v.setCPUs(others, 1),
+			v.setCPUs(workers, cfg.CPUs-cfg.ReservedCPUs),
+		)
+	}
 	return cmp.Or(
-		write(top, "cpu.weight", int(min(threadWeight*cfg.CPUs, weightMax))),
-		v.setCPUs(node, cfg.ReservedCPUs),
-		v.setCPUs(others, 1),
-		v.setCPUs(workers, cfg.CPUs-cfg.ReservedCPUs),
+		err,
 		write(top, "memory.min", cfg.ReservedBytes),
 		write(node, "memory.min", cfg.ReservedBytes),
 		write(workers, "memory.max", cfg.MemoryBytes-cfg.ReservedBytes),
@@ -112,18 +110,34 @@ func (v version2) arrange(cfg Config) error {
 }
 
 func (v version2) leave() error {
-	node, others := filepath.Join(v.Memory, nodeName), filepath.Join(v.Memory, othersName)
-	moveBack := func() error { return cmp.Or(moveAll(others, v.base()), moveAll(node, v.Home)) }
-	if err := moveBack(); !errors.Is(err, unix.EBUSY) {
+	return cmp.Or(
+		v.moveBack(filepath.Join(v.Memory, othersName), v.base()),
+		v.moveBack(filepath.Join(v.Memory, nodeName), v.Home),
+	)
+}
+
+// moveBack returns processes to their original group. That group refuses them while it gives controllers to its
+// subgroups. If another node still needs those controllers, the processes go to that node's group "others" instead.
+func (v version2) moveBack(from, to string) error {
+	if err := moveAll(from, to); !errors.Is(err, unix.EBUSY) {
 		return err
 	}
-	// The base group had processes before arrange, so none of its controllers were enabled for subgroups then.
-	for _, dir := range []string{v.Memory, v.base()} {
-		if err := write(dir, subtreeFile, v.controllers("-")); err != nil {
+	removeAbandoned(to)
+	for _, top := range nodeDirs(to) {
+		if top != v.Memory {
+			heir := filepath.Join(top, othersName)
+			_ = os.Mkdir(heir, dirMode) // It exists, unless its node has died.
+			return moveAll(from, heir)
+		}
+	}
+	// The group had processes before the first node, so none of its controllers were enabled for subgroups then.
+	for _, dir := range []string{v.Memory, to} {
+		// The kernel accepts the name of a controller that is not enabled. An earlier node may have enabled cpu.
+		if err := write(dir, subtreeFile, "-memory -cpu"); err != nil {
 			return err
 		}
 	}
-	return moveBack()
+	return moveAll(from, to)
 }
 
 // setLimit also forbids swapping, because the group would swap instead of reaching its limit. It makes the kernel kill

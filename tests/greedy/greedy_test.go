@@ -48,7 +48,7 @@ func needGroups(t *testing.T) {
 		t.Fatalf("the way is %s: %v", way, err)
 	case err != nil:
 		t.Skipf("no control groups can be created: %v", err)
-	case way == cgroup.Version2 && spare == "":
+	case way != cgroup.Version1 && spare == "":
 		t.Skip("no control groups can be created without moving the processes of other tests")
 	}
 }
