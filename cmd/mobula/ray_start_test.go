@@ -373,6 +373,7 @@ func TestRayStartStartsWithoutIsolationIfItCannotUseTheSettings(t *testing.T) {
 	for flag, reason := range map[string]string{
 		"--cgroup-path=" + t.TempDir(): "use the control group",
 		"--system-reserved-cpu=1000":   "1000 CPUs are reserved",
+		"--system-reserved-cpu=500m":   `--system-reserved-cpu "500m": want a number`,
 	} {
 		r := m.run(smallRayNode("start", "--head", "--port=0", "--include-dashboard=false",
 			"--enable-resource-isolation", flag)...)
@@ -380,6 +381,16 @@ func TestRayStartStartsWithoutIsolationIfItCannotUseTheSettings(t *testing.T) {
 			t.Errorf("with %s, the head said %+v", flag, r)
 		}
 		m.must("stop")
+	}
+}
+
+func TestRayStartIgnoresAnyReservationsWithoutIsolation(t *testing.T) {
+	t.Parallel()
+	m := newRayMachine(t, rayTestToken)
+	flags := []string{"--system-reserved-cpu", "500m", "--system-reserved-memory", "10%", "--cgroup-path", "no/such"}
+	r := m.run(append(smallRayNode("start", "--head", "--port=0", "--include-dashboard=false"), flags...)...)
+	if r.code != 0 || strings.Count(r.stderr, "does nothing: it needs --enable-resource-isolation") != 3 {
+		t.Errorf("the head said %+v", r)
 	}
 }
 

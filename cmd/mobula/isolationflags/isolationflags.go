@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -20,11 +21,11 @@ const (
 	Path   = "cgroup-path"
 )
 
-// Flags holds the values of the flags.
+// Flags holds the values of the flags. They stay text until Isolation is called, because "ray start" accepts any
+// values without Enable.
 type Flags struct {
-	enabled      bool
-	cpus         float64
-	memory, path string
+	enabled            bool
+	cpus, memory, path string
 }
 
 // Add adds the flags to a command.
@@ -33,7 +34,8 @@ func (i *Flags) Add(cmd *cobra.Command) {
 	f.BoolVar(&i.enabled, Enable, false,
 		"give each worker its share of contended CPUs, and reserve CPUs and memory for the node (default: on if $"+
 			agent.IsolationVariable+" is 1)")
-	f.Float64Var(&i.cpus, CPU, 0, "with isolation: CPUs reserved for the node (default: 5 % of the CPUs, from 1 to 3)")
+	f.StringVar(&i.cpus, CPU, "",
+		"with isolation: `number` of CPUs reserved for the node (default: 5 % of the CPUs, from 1 to 3)")
 	f.StringVar(
 		&i.memory,
 		Memory,
@@ -50,7 +52,12 @@ func (i *Flags) Enabled() bool { return i.enabled }
 
 // Isolation returns the settings. The node checks them against the machine.
 func (i *Flags) Isolation(cmd *cobra.Command) (s agent.Isolation, err error) {
-	s = agent.Isolation{Enabled: i.enabled, ReservedCPUs: i.cpus}
+	s = agent.Isolation{Enabled: i.enabled}
+	if cmd.Flags().Changed(CPU) {
+		if s.ReservedCPUs, err = strconv.ParseFloat(i.cpus, 64); err != nil {
+			return s, fmt.Errorf("--%s %q: want a number of CPUs, such as 1.5", CPU, i.cpus)
+		}
+	}
 	if i.memory != "" {
 		if s.ReservedBytes, err = bytesize.Parse(i.memory); err != nil {
 			return s, fmt.Errorf("--%s %q: %w", Memory, i.memory, err)
