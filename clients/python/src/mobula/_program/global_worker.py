@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from mobula import exceptions
+from mobula._calls.ids import ActorID
 from mobula._program.context import get_runtime_context
 from mobula._program.init import is_initialized
 from mobula._session.address import get_node_ip_address, node_directory
@@ -44,6 +45,13 @@ class Node:
     def unique_id(self) -> str:
         """The node's id."""
         return str(get_runtime_context().get_node_id())
+
+    node_id = unique_id
+
+    @property
+    def webui_url(self) -> str:
+        """The address of the dashboard, or an empty string."""
+        return str(process.info.get("webui_url") or "")
 
     def is_head(self) -> bool:
         """Returns whether this node runs the control plane of its cluster."""
@@ -99,6 +107,12 @@ class _Worker:
     def current_node_id(self) -> Any:
         """The id of the node."""
         return get_runtime_context().node_id
+
+    @property
+    def actor_id(self) -> ActorID:
+        """The id of the actor in this process, or the nil id."""
+        found = get_runtime_context().get_actor_id() if self.connected else None
+        return ActorID.from_hex(found) if found else ActorID.nil()
 
     @property
     def worker_id(self) -> bytes:

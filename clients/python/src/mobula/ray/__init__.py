@@ -74,8 +74,8 @@ def __getattr__(name: str) -> Any:
         import logging
 
         return logging.getLogger("ray")
-    if name == "worker":
-        return importlib.import_module("mobula.ray._private.worker")
+    if name in ("ray_constants", "worker"):
+        return _hook.submodule(f"mobula.ray._private.{name}")
     if name in _MODULES or name == "data":
         return _hook.submodule(f"mobula.ray.{name}")
     if name in _hook.LIBRARIES:

@@ -8,6 +8,8 @@
 | ``scripts.scripts.memory_summary`` | NeMo-RL |
 | ``scripts.scripts.main``, ``serve.scripts.cli`` | the scripts ``ray`` and ``serve`` that Ray installs |
 | ``util.client`` | packages that test for Ray Client |
+| ``_private.accelerators``, ``_private.ray_logging`` | RLinf |
+| ``_private.log_monitor``, ``_private.profiling``, ``util.timer`` | ROLL |
 | ``state`` | cosmos-xenna, NeMo Curator |
 | ``dashboard.modules.metrics.install_and_start_prometheus`` | NeMo Curator |
 | ``util.accelerators.accelerators`` | ray.serve.llm |
@@ -109,7 +111,10 @@ MODULES: Mapping[str, Mapping[str, object]] = {
     },
     "ray.scripts.scripts": {"main": _commands.ray, "memory_summary": memory_summary},
     "ray.serve.scripts": {"cli": _commands.serve},
-    "ray.util.client": {"num_connected_contexts": lambda: 0, "ray": SimpleNamespace(is_connected=lambda: False)},
+    "ray.util.client": {
+        "num_connected_contexts": lambda: 0,
+        "ray": SimpleNamespace(is_connected=lambda: False, disconnect=lambda: None),
+    },
 }
 """Modules with all their names. The packages above them exist too."""
 
@@ -121,6 +126,18 @@ ALIASES = {
     "ray.util.accelerators.accelerators": "mobula.ray.util.accelerators",
 }
 
+SUBSTITUTES = {
+    **{
+        f"ray._private.accelerators{vendor}": "accelerators"
+        for vendor in ("", ".amd_gpu", ".intel_gpu", ".npu", ".nvidia_gpu")
+    },
+    "ray._private.log_monitor": "logs",
+    "ray._private.profiling": "profiling",
+    "ray._private.ray_logging": "logs",
+    "ray.util.timer": "timer",
+}
+"""The module of ``_substitutes`` that stands for each of these, unless the bridge has Ray's own."""
+
 
 def find(name: str) -> ModuleSpec | None:
     """Returns the spec of ``mobula.NAME`` if ``name`` is one of these modules or a package above one.
@@ -129,6 +146,8 @@ def find(name: str) -> ModuleSpec | None:
     """
     if name in ALIASES:
         return ModuleSpec(f"mobula.{name}", _hook.Alias(ALIASES[name]))
+    if name in SUBSTITUTES:
+        return ModuleSpec(f"mobula.{name}", _hook.Alias(f"mobula.ray._substitutes.{SUBSTITUTES[name]}"))
     if any(f"{module}.".startswith(f"{name}.") for module in MODULES):
         return ModuleSpec(f"mobula.{name}", _TableLoader(), is_package=True)
     return None

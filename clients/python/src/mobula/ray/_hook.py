@@ -62,6 +62,7 @@ def install() -> None:
         )
     if not _is_installed():
         sys.meta_path.insert(0, _Finder())
+        importlib.import_module(f"{_HOME}._objects").install()
     if _bridged() or switched():
         from mobula.ray._wheel import find
 

@@ -208,3 +208,20 @@ def test_series_are_step_functions():
 )
 def test_labels_are_matched(condition, met):
     assert cluster.matches({"zone": "a"}, {"zone": condition}) is met
+
+
+def test_the_core_worker_says_whether_its_actor_is_async(bridged):
+    program = """
+import ray
+
+def ask(self):
+    return ray.worker.global_worker.core_worker.current_actor_is_asyncio()
+
+async def wait(self):
+    pass
+
+ray.init("local", num_cpus=1)
+actors = [ray.remote(type("A", (), methods)).remote() for methods in ({"ask": ask}, {"ask": ask, "wait": wait})]
+print(ask(None), *ray.get([actor.ask.remote() for actor in actors]))
+"""
+    assert bridged(program) == ["False False True"]

@@ -9,7 +9,7 @@ the bridge adds. Ray's compiled core is never loaded.
 |---|---|
 | finder | chooses for each module between the wheel and Mobula |
 | names | the tables of private names, and what stands for each |
-| cluster, worker, streams, series, loopback | what stands for them |
+| authentication, cluster, worker, streams, series, loopback | what stands for them |
 | serve_status, train_status, tune_status | show those libraries on the dashboard |
 | serve_routes | answers a node's HTTP routes for Ray's Serve |
 

@@ -13,6 +13,7 @@ from mobula._debug import hooks
 from mobula._session.process import process
 from mobula.ray import _commands, _frameworks, _hook
 from mobula.ray._bridge import (
+    authentication,
     cluster,
     data_status,
     loopback,
@@ -150,6 +151,8 @@ _ADDED: dict[str, Names] = {
         "global_worker": worker.global_worker,
     },
     "ray._raylet": {
+        "AuthenticationMode": authentication.AuthenticationMode,
+        "AuthenticationTokenLoader": authentication.TokenLoader,
         "GRPC_STATUS_CODE_RESOURCE_EXHAUSTED": 8,
         "GcsClient": cluster.GcsClient,
         "IMPLICIT_RESOURCE_PREFIX": "node:__internal_implicit_resource_",
@@ -158,6 +161,8 @@ _ADDED: dict[str, Names] = {
         "RESOURCE_UNIT_SCALING": UNITS,
         "StreamingGeneratorStats": streams.Stats,
         "__getattr__": _of_raylet,
+        "get_authentication_mode": authentication.mode,
+        "is_k8s_token_auth_enabled": _always(False),
         "merge_instantaneous_total_cython": series.total,
         "node_labels_match_selector": cluster.matches,
         "time_weighted_average_cython": series.average,

@@ -16,6 +16,7 @@ import mobula
 from mobula import _values
 from mobula._calls.refs import _deliver
 from mobula._program import global_worker as core
+from mobula._session.process import process
 from mobula._values.pickling import reduce_bytecode
 from mobula.ray._bridge.cluster import GcsClient
 from mobula.ray._private import state
@@ -45,7 +46,7 @@ class SerializationContext(Partial):
 
 
 class CoreWorker(Partial):
-    """What Data asks of the compiled half of a process."""
+    """What Data and RLinf ask of the compiled half of a process."""
 
     def add_object_out_of_scope_callback(self, ref: mobula.ObjectRef[Any], callback: Callable[[bytes], None]) -> bool:
         """Calls back when this ref is dropped.
@@ -56,6 +57,10 @@ class CoreWorker(Partial):
         _deliver(lambda: None)
         weakref.finalize(ref, _deliver, partial(callback, ref.binary())).atexit = False
         return True
+
+    def current_actor_is_asyncio(self) -> bool:
+        """Reports whether this process runs an async actor."""
+        return process.worker is not None and process.worker.is_async
 
     def get_disable_job_level_lineage_reconstruction(self) -> bool:
         """Returns False: lost objects are reconstructed."""
@@ -93,12 +98,6 @@ class Worker(core._Worker, Partial):
 
     core_worker = CoreWorker()
     get_serialization_context = SerializationContext
-
-    @property
-    def actor_id(self) -> mobula.ActorID:
-        """The id of the actor in this process, or the nil id."""
-        found = mobula.get_runtime_context().get_actor_id() if self.connected else None
-        return mobula.ActorID.from_hex(found) if found else mobula.ActorID.nil()
 
     @property
     def gcs_client(self) -> GcsClient:

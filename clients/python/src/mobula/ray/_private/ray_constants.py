@@ -8,6 +8,7 @@ ID_SIZE = 28
 RAY_ADDRESS_ENVIRONMENT_VARIABLE = "RAY_ADDRESS"
 RAY_NAMESPACE_ENVIRONMENT_VARIABLE = "RAY_NAMESPACE"
 RESOURCE_CONSTRAINT_PREFIX = "accelerator_type:"
+REDIS_DEFAULT_PASSWORD = ""  # Modin passes it to init.
 DEFAULT_TASK_MAX_RETRIES = 3
 LOGGER_FORMAT = "%(asctime)s\t%(levelname)s %(filename)s:%(lineno)s -- %(message)s"
 LOGGER_LEVEL = "info"
