@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from mobula._gen import session_pb2, task_pb2, value_pb2
 from mobula._session.items import Items
 from mobula._session.permit import Permit
+from mobula._session.private_arguments import separated
 from mobula._session.shared_types import FORMAT_MSGPACK, Message, PackedValue, Stored, Waiter, encode_value
 from mobula._wire import frames, tags
 from mobula._wire.frames import ProtocolError, frame, varint
@@ -144,7 +145,7 @@ class Work:
 
         Views of shared memory stay valid after the task, because `done` holds the values that are still in use.
         """
-        return self._payloads.open(object_id, encoded, execute.handle)
+        return separated(self._payloads.open(object_id, encoded, execute.handle))
 
     def report_start(self, handle: int) -> None:
         """Tells the node that a task's function starts.

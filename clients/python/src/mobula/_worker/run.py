@@ -14,6 +14,7 @@ from mobula._calls.call import DYNAMIC, METHOD
 from mobula._calls.refs import ObjectRef
 from mobula._calls.streams import DynamicObjectRefGenerator
 from mobula._names import split_name
+from mobula._session.private_arguments import separated
 from mobula._session.process import Capture, current, process
 from mobula._values import Packed
 from mobula._wire.frames import NO_ARGUMENTS
@@ -169,7 +170,8 @@ def _resolve(s: Session, execute: session_pb2.Execute, args: list[Any]) -> list[
             # until the call finishes.
             left_out = [r.object_id for r in execute.resolved if not r.value]
             got = dict(zip(left_out, s.get(left_out), strict=False))
-        args[position] = argument(s.work.open_value(encoded, execute, r.object_id) if encoded else got[r.object_id])
+        stored = s.work.open_value(encoded, execute, r.object_id) if encoded else separated(got[r.object_id])
+        args[position] = argument(stored)
     return typed
 
 

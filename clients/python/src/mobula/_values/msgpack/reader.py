@@ -20,6 +20,12 @@ _GET_F32 = struct.Struct(">f").unpack_from
 _WIDTH = (0, 0, 0, 0, 1, 2, 4, 1, 2, 4, 4, 8, 1, 2, 4, 8, 1, 2, 4, 8, 0, 0, 0, 0, 0, 1, 2, 4, 2, 4, 2, 4)
 
 
+class _Elements(bytearray):
+    """The data of an inline array. No other reader has it, so a collective may write into it."""
+
+    is_private = True  # see _session/private_arguments.py
+
+
 class Reader:
     """Decodes one value from hostile bytes."""
 
@@ -220,8 +226,7 @@ class Reader:
                 dim, pos = self.uvarint(payload, pos)
             shape.append(dim)
             elements *= dim
-        data: Buffer = payload[pos:] if inline else self.buffer(payload[pos:])
-        view = memoryview(data)
+        view = memoryview(_Elements(payload[pos:])).toreadonly() if inline else memoryview(self.buffer(payload[pos:]))
         if elements * forms.DTYPES[dtype][3] != view.nbytes:
             self.malformed(f"an array of shape {shape} with {view.nbytes} bytes of data")
         if dtype == 1 and bytes(view).strip(b"\x00\x01"):

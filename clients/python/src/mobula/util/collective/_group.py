@@ -22,6 +22,7 @@ _TRACE_SECONDS = 1
 
 Call = tuple[str, str]
 """The description of an operation, and the form of its array."""
+_REFUSED = "refused"  # the operation of a refused call, which has the reason in place of the form
 _Key = tuple[int, int]  # the number of an operation, and of a round within it
 
 
@@ -39,8 +40,16 @@ def as_from_hub(error: Exception) -> Exception:
     return RayTaskError("collective", f"{type(error).__name__}: {error}", error).as_instanceof_cause()
 
 
+def refusal(rank: int, operation: str, error: Exception) -> str:
+    """Returns the message that tells the other ranks why a rank's call was refused."""
+    return f"the call of {operation} was refused on rank {rank}: {error}"
+
+
 def check_calls(call: Call, calls: Sequence[Call]) -> None:
     """Raises ValueError unless the calls of all ranks are the same as this rank's call."""
+    for operation, why in calls:
+        if operation == _REFUSED:
+            raise ValueError(why)
     for other, theirs in enumerate(calls):
         if theirs[0] != call[0]:
             raise ValueError(
@@ -212,6 +221,12 @@ class Group:
         """Offers a small value in the operation's first round, and returns a ref to pass to `collect`."""
         everyone = list(range(self.world_size))
         return self._hub.exchange.remote((self.operations, 0), self.rank, self.call, [value], everyone, waited)
+
+    def refuse(self, operation: str, error: Exception) -> None:
+        """Makes the next operation fail on the other ranks, without waiting for them."""
+        self.begin(_REFUSED, None)
+        self.call = _REFUSED, refusal(self.rank, operation, error)
+        self.offer(None, waited=self.timeout)  # The hub keeps the offer of a rank that has timed out.
 
     def withdraw(self) -> None:
         """Takes back what `offer` has offered, without waiting for the hub."""

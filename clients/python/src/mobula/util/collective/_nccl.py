@@ -74,6 +74,11 @@ class Communicators:
         self._pairs: dict[int, Any] = {}  # by the other rank
         self._devices: set[Any] = set()
 
+    @property
+    def is_connected(self) -> bool:
+        """Whether the communicator of all ranks exists."""
+        return self._whole is not None
+
     def allreduce(self, tensor: Any, op: ReduceOp) -> None:
         self._all(f"allreduce with {op.name}", tensor).allreduce(
             [tensor], self._reducing(self._torch.AllreduceOptions(), op)

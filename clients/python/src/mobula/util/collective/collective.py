@@ -14,8 +14,9 @@ import mobula
 from mobula._library_api.helper_actors import create_helper
 from mobula._session.address import get_node_ip_address
 from mobula.util.collective import _nccl
+from mobula.util.collective._arrays import writable
 from mobula.util.collective._cpu import CPUCollectives
-from mobula.util.collective._group import Group, Hub, form
+from mobula.util.collective._group import Group, Hub, form, refusal
 from mobula.util.collective._nccl import Communicators, as_tensor, is_on_gpu
 from mobula.util.collective.types import Backend, ReduceOp
 
@@ -261,12 +262,26 @@ def _array(tensor: Any) -> Any:
 @contextlib.contextmanager
 def _target(tensor: Any) -> Iterator[Any]:
     """Yields the array of a tensor into which a result is written."""
-    array = _array(tensor)
-    if not array.flags.writeable:
-        raise ValueError("the array is read-only, as arguments and results of tasks are: pass a copy")
+    array = writable(_array(tensor))
     yield array
-    if array is not tensor and _is_bfloat16(tensor):
+    if _is_bfloat16(tensor):
         tensor.detach().copy_(tensor.new_tensor(array))
+
+
+@contextlib.contextmanager
+def _operation(name: str, group_name: str, tensor: Any) -> Iterator[Group]:
+    """Yields the group for an operation. If this rank's call is refused, the call fails on the other ranks too."""
+    group = _group(group_name)
+    before = group.operations
+    try:
+        yield group
+    except Exception as error:
+        # Ranks that use a connected communicator do not meet at the hub, so they could not be told.
+        uses_nccl = is_on_gpu(tensor) and group_name in _communicators and _communicators[group_name].is_connected
+        if group.operations == before and not uses_nccl:
+            _cpus[group_name].close()  # The other ranks then meet at the hub.
+            group.refuse(name, error)
+        raise
 
 
 def _alike(arrays: list[Any], like: Any, group: Group) -> list[Any]:
@@ -282,49 +297,49 @@ def _alike(arrays: list[Any], like: Any, group: Group) -> list[Any]:
 
 def allreduce(tensor: Any, group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
     """Reduces the tensors of all ranks with ``op``, in place. Every rank gets a bitwise identical result."""
-    group = _group(group_name)
-    if is_on_gpu(tensor):
-        _gpus(group).allreduce(as_tensor(tensor), op)
-        return
-    with _target(tensor) as array:
-        _cpus[group_name].allreduce(array, op)
+    with _operation("allreduce", group_name, tensor) as group:
+        if is_on_gpu(tensor):
+            _gpus(group).allreduce(as_tensor(tensor), op)
+            return
+        with _target(tensor) as array:
+            _cpus[group_name].allreduce(array, op)
 
 
 def reduce(tensor: Any, dst_rank: int = 0, group_name: str = "default", op: ReduceOp = ReduceOp.SUM) -> None:
     """Reduces the tensors of all ranks with ``op``, and writes the result into the tensor of ``dst_rank``."""
-    group = _group(group_name)
-    group.check_peer(dst_rank, "dst_rank")
-    if is_on_gpu(tensor):
-        _gpus(group).reduce(as_tensor(tensor), dst_rank, op)
-        return
-    with _target(tensor) if group.rank == dst_rank else contextlib.nullcontext(_array(tensor).copy()) as array:
-        _cpus[group_name].reduce(array, dst_rank, op)
+    with _operation("reduce", group_name, tensor) as group:
+        group.check_peer(dst_rank, "dst_rank")
+        if is_on_gpu(tensor):
+            _gpus(group).reduce(as_tensor(tensor), dst_rank, op)
+            return
+        with _target(tensor) if group.rank == dst_rank else contextlib.nullcontext(_array(tensor).copy()) as array:
+            _cpus[group_name].reduce(array, dst_rank, op)
 
 
 def broadcast(tensor: Any, src_rank: int = 0, group_name: str = "default") -> None:
     """Copies the tensor of ``src_rank`` into the tensor of every other rank."""
-    group = _group(group_name)
-    group.check_peer(src_rank, "src_rank")
-    if is_on_gpu(tensor):
-        _gpus(group).broadcast(as_tensor(tensor), src_rank)
-        return
-    with contextlib.nullcontext(_array(tensor)) if group.rank == src_rank else _target(tensor) as array:
-        _cpus[group_name].broadcast(array, src_rank)
+    with _operation("broadcast", group_name, tensor) as group:
+        group.check_peer(src_rank, "src_rank")
+        if is_on_gpu(tensor):
+            _gpus(group).broadcast(as_tensor(tensor), src_rank)
+            return
+        with contextlib.nullcontext(_array(tensor)) if group.rank == src_rank else _target(tensor) as array:
+            _cpus[group_name].broadcast(array, src_rank)
 
 
 def allgather(tensor_list: list[Any], tensor: Any, group_name: str = "default") -> None:
     """Writes the tensors of all ranks to the list, in the order of ranks."""
-    group = _group(group_name)
-    if is_on_gpu(tensor):
-        gpus = _gpus(group)
-        own = as_tensor(tensor)
-        gpus.allgather(_alike([as_tensor(t) for t in tensor_list], own, group), own)
-        return
-    array = _array(tensor)
-    with contextlib.ExitStack() as stack:
-        targets = _alike([stack.enter_context(_target(t)) for t in tensor_list], array, group)
-        targets[group.rank][...] = array
-        _cpus[group_name].allgather(targets)
+    with _operation("allgather", group_name, tensor) as group:
+        if is_on_gpu(tensor):
+            gpus = _gpus(group)
+            own = as_tensor(tensor)
+            gpus.allgather(_alike([as_tensor(t) for t in tensor_list], own, group), own)
+            return
+        array = _array(tensor)
+        with contextlib.ExitStack() as stack:
+            targets = _alike([stack.enter_context(_target(t)) for t in tensor_list], array, group)
+            targets[group.rank][...] = array
+            _cpus[group_name].allgather(targets)
 
 
 def reducescatter(
@@ -334,15 +349,15 @@ def reducescatter(
 
     It writes element r of the result into the tensor of rank r.
     """
-    group = _group(group_name)
-    if is_on_gpu(tensor):
-        gpus = _gpus(group)
-        own = as_tensor(tensor)
-        gpus.reducescatter(own, _alike([as_tensor(t) for t in tensor_list], own, group), op)
-        return
-    with _target(tensor) as array:
-        sources = _alike([_array(t) for t in tensor_list], array, group)
-        _cpus[group_name].reducescatter(array, sources, op)
+    with _operation("reducescatter", group_name, tensor) as group:
+        if is_on_gpu(tensor):
+            gpus = _gpus(group)
+            own = as_tensor(tensor)
+            gpus.reducescatter(own, _alike([as_tensor(t) for t in tensor_list], own, group), op)
+            return
+        with _target(tensor) as array:
+            sources = _alike([_array(t) for t in tensor_list], array, group)
+            _cpus[group_name].reducescatter(array, sources, op)
 
 
 def barrier(group_name: str = "default") -> None:
@@ -369,7 +384,12 @@ def send(tensor: Any, dst_rank: int, group_name: str = "default") -> None:
     if is_on_gpu(tensor):
         _gpus(group).send(as_tensor(tensor), dst_rank)
         return
-    group.send(_array(tensor), dst_rank)
+    try:
+        array = _array(tensor)
+    except Exception as error:
+        group.send(ValueError(refusal(group.rank, "send", error)), dst_rank)
+        raise
+    group.send(array, dst_rank)
 
 
 def recv(tensor: Any, src_rank: int, group_name: str = "default") -> None:
@@ -385,6 +405,8 @@ def recv(tensor: Any, src_rank: int, group_name: str = "default") -> None:
         return
     with _target(tensor) as array:
         source = group.receive(src_rank)
+        if isinstance(source, Exception):
+            raise source
         if form(source) != form(array):
             raise ValueError(
                 f"rank {src_rank} has an array of {form(source)}, but this rank has one of {form(array)}: "

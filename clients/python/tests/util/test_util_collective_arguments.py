@@ -1,0 +1,92 @@
+"""Collectives write into arrays that came as arguments, and tell the other ranks of a call that they refuse."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import numpy as np
+import pytest
+
+import mobula
+from mobula.util import collective
+
+pytestmark = pytest.mark.usefixtures("node")
+LENGTHS = [4, 50_000, 1 << 20]  # in a message, around the ring, and through the store
+
+
+@mobula.remote(num_cpus=0)
+class Rank:
+    def join(self, rank: int, name: str) -> None:
+        collective.init_collective_group(2, rank, "gloo", name, gloo_timeout=60_000)
+        self.name = name
+
+    def keep(self, array: Any) -> float:
+        self.kept = array
+        return float(array.sum())
+
+    def reduce_half(self, array: Any, same: Any) -> list[float]:
+        earlier_view = array[::-1]
+        collective.allreduce(array[::2], self.name)
+        assert not array.flags.writeable
+        return [float(each.mean()) for each in (array, earlier_view, same, self.kept)]
+
+    def call(self, operation: str, *args: Any, **options: Any) -> Any:
+        getattr(collective, operation)(*args, group_name=self.name, **options)
+        return args[0]
+
+    def reduce_frozen(self) -> None:
+        collective.allreduce(np.frombuffer(bytes(32)), self.name)
+
+
+@pytest.fixture
+def ranks(request: pytest.FixtureRequest) -> Iterator[list[Any]]:
+    actors = [Rank.remote(), Rank.remote()]
+    mobula.get([actor.join.remote(rank, request.node.name) for rank, actor in enumerate(actors)], timeout=60)
+    yield actors
+    for actor in actors:
+        mobula.kill(actor)
+
+
+def test_the_result_shows_in_the_views_of_the_argument_and_nowhere_else(ranks: list[Any]) -> None:
+    for length in LENGTHS:
+        ref = mobula.put(np.ones(length))
+        mobula.get([actor.keep.remote(ref) for actor in ranks], timeout=60)
+        assert mobula.get([actor.reduce_half.remote(ref, ref) for actor in ranks], timeout=60) == [[1.5, 1.5, 1, 1]] * 2
+        assert mobula.get([actor.keep.remote(ref) for actor in ranks], timeout=60) == [length] * 2
+        assert mobula.get(ref).sum() == length
+
+
+def test_every_operation_writes_into_its_arguments(ranks: list[Any]) -> None:
+    def both(operation: str, *args: Any) -> list[Any]:
+        return mobula.get([actor.call.remote(operation, *args) for actor in ranks], timeout=60)
+
+    for length in LENGTHS:
+        ones, twos = np.ones((2, length // 2), order="F"), np.full((2, length // 2), 2.0)
+        np.testing.assert_array_equal(both("reduce", ones), [twos, ones])
+        np.testing.assert_array_equal(both("allgather", [ones, ones.copy()], twos), [[twos, twos]] * 2)
+        np.testing.assert_array_equal(both("reducescatter", twos, [ones, twos]), [twos, 2 * twos])
+        for first, second in (("broadcast", 0), ("broadcast", 0)), (("send", 1), ("recv", 0)):
+            calls = [ranks[0].call.remote(first[0], twos, first[1]), ranks[1].call.remote(second[0], ones, second[1])]
+            np.testing.assert_array_equal(mobula.get(calls, timeout=60), [twos, twos])
+
+
+def test_the_other_rank_hears_of_a_refused_call_and_the_group_remains_usable(ranks: list[Any]) -> None:
+    good = np.ones(4)
+    refusals = {  # The first comes before the ranks have connected.
+        "must be a numpy array": lambda: ranks[1].call.remote("allreduce", [1.0]),
+        "read-only": ranks[1].reduce_frozen.remote,
+        "is not a rank": lambda: ranks[1].call.remote("broadcast", good, 7),
+        "the list has 1 tensors": lambda: ranks[1].call.remote("allgather", [good], good),
+    }
+    for words, call in refusals.items():
+        with pytest.raises((ValueError, RuntimeError), match=words):
+            mobula.get(call(), timeout=30)  # It does not wait for the other rank.
+        with pytest.raises(ValueError, match=f"refused on rank 1: .*{words}"):
+            mobula.get(ranks[0].call.remote("allreduce", good), timeout=30)
+        totals = mobula.get([actor.call.remote("allreduce", good) for actor in ranks], timeout=30)
+        np.testing.assert_array_equal(totals, [2 * good] * 2)
+    receiving = ranks[0].call.remote("recv", good, 1)
+    mobula.wait([ranks[1].call.remote("send", "text", 0)])
+    with pytest.raises(ValueError, match="send was refused on rank 1"):
+        mobula.get(receiving, timeout=30)
