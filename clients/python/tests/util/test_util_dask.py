@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
+from support.eventually import eventually
 
 import mobula
 
 dask = pytest.importorskip("dask")
 
+from mobula.ray.util.dask import enable_dask_on_ray, ray_dask_get  # noqa: E402
 from mobula.util.dask import dask_get, dask_persist, disable_dask, enable_dask  # noqa: E402
 from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy  # noqa: E402
 
@@ -89,3 +92,24 @@ def test_enable_ends_with_its_block() -> None:
         assert inc(1).compute() == 2
     assert dask.config.get("scheduler", None) is None
     assert dask.persist is before
+
+
+def test_rays_scheduler_replaces_the_refs_that_ray_replaces() -> None:
+    ref, other = mobula.put(1), mobula.put(2)
+    echo = dask.delayed(lambda *args, **kwargs: (args, kwargs))
+    task = echo(ref, (other, ref), {"a": other}, [ref, inc(2)], [ref], key=ref)
+    assert task.compute(scheduler=ray_dask_get) == ((1, (2, 1), {"a": 2}, [1, 3], [ref]), {"key": ref})
+    with enable_dask_on_ray():
+        assert add(inc(ref).persist(), other).compute() == 4
+
+
+def test_mobulas_scheduler_passes_a_ref_as_a_ref() -> None:
+    assert dask.delayed(mobula.get)(mobula.put(1)).compute(scheduler=dask_get) == 1
+
+
+def test_a_failed_task_does_not_wait_for_a_slow_one(tmp_path: Path) -> None:
+    slow = dask.delayed(lambda: eventually((tmp_path / "end").exists, "the test has ended"))
+    for tasks in ((slow(), fail()), (add(slow(), fail()),)):
+        with pytest.raises(KeyError):
+            dask.compute(*tasks, scheduler=dask_get, ray_remote_args={"num_cpus": 0})
+    (tmp_path / "end").touch()

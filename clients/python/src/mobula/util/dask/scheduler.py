@@ -8,7 +8,7 @@ arguments. The node manager waits for the dependencies and transfers them, and o
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import dask as typed_dask
@@ -19,6 +19,7 @@ from dask.order import order
 from dask.utils import key_split
 
 import mobula
+from mobula.util.dask import _refs
 
 dask: Any = typed_dask  # Some of its exports have no types.
 
@@ -29,6 +30,9 @@ _OPTIONS = "ray_remote_args"
 ``dask.annotate(ray_remote_args={"num_cpus": 2})``.
 """
 
+_RESOLVES_REFS = "_resolves_refs"
+"""The keyword with which the scheduler of ``ray.util.dask`` asks for the values of the refs in tasks."""
+
 _SHUFFLE = "dataframe.shuffle.method"
 _persist = dask.persist
 _persist_mixin = DaskMethodsMixin.persist
@@ -36,8 +40,13 @@ _persist_mixin = DaskMethodsMixin.persist
 
 @mobula.remote
 def _run(node: Any, keys: tuple[Any, ...], *values: Any) -> Any:
-    """Computes one node of a graph from the values of those that it depends on."""
-    return node(dict(zip(keys, values, strict=True)))
+    """Computes one node of a graph from the values of those that it depends on.
+
+    If there are more values than keys, they are those of the refs among the node's arguments.
+    """
+    if len(values) > len(keys):
+        node = _refs.replaced(node, dict(zip(_refs.found_in(node), values[len(keys) :], strict=True)).__getitem__)
+    return node(dict(zip(keys, values, strict=False)))
 
 
 def dask_get(
@@ -69,7 +78,7 @@ def dask_get(
         elif isinstance(node, DataNode):
             value = node.value
             refs[key] = value if isinstance(value, mobula.ObjectRef) else mobula.put(value)
-        elif getattr(node, "func", None) is _kept:
+        elif getattr(node, "func", None) is _refs.kept:
             refs[key] = node.args[0]
         else:
             # The task is named after the operation and not the key, because each name is registered with the node.
@@ -78,7 +87,8 @@ def dask_get(
             if run is None:
                 run = runs[repr(options)] = _run.options(**options)
             needs = tuple(node.dependencies)
-            refs[key] = run.remote(node, needs, *(refs[k] for k in needs))
+            inside = _refs.found_in(node) if _.get(_RESOLVES_REFS) else ()
+            refs[key] = run.remote(node, needs, *(refs[k] for k in needs), *inside)
     if ray_persist:
         return _shaped(keys, refs)
     wanted = list(dict.fromkeys(flatten(keys))) if isinstance(keys, list) else [keys]
@@ -96,15 +106,10 @@ def dask_persist(*collections: Any, **options: Any) -> Any:
 def _keep(dsk: Any, keys: Any, **options: Any) -> Any:
     """Computes keys as `dask_get` does, and returns graph nodes that refer to the values."""
     nodes = {
-        key: Task(key, _kept, ref)
+        key: Task(key, _refs.kept, ref)
         for key, ref in zip(keys, dask_get(dsk, keys, ray_persist=True, **options), strict=True)
     }
     return _shaped(keys, nodes)
-
-
-def _kept(ref: Any) -> Any:
-    """Returns the value of a persisted node. It runs only if Dask has fused that node into another task."""
-    return mobula.get(ref)
 
 
 def enable_dask(shuffle: str | None = "tasks", use_shuffle_optimization: bool = True) -> Any:
@@ -113,14 +118,19 @@ def enable_dask(shuffle: str | None = "tasks", use_shuffle_optimization: bool = 
     If you use the result in a ``with`` statement, the previous settings are restored on exit. ``shuffle`` is Dask's
     setting of that name. ``use_shuffle_optimization`` has no effect, because Dask's own optimizer handles shuffles.
     """
+    return _enable(dask_get, dask_persist, shuffle)
+
+
+def _enable(get: Callable[..., Any], persist_all: Callable[..., Any], shuffle: str | None) -> Any:
+    """Implements `enable_dask` for a scheduler and its function ``persist``."""
 
     def persist(self: Any, **options: Any) -> Any:
-        (out,) = dask_persist(self, traverse=False, **options)
+        (out,) = persist_all(self, traverse=False, **options)
         return out
 
-    dask.persist = dask_persist
+    dask.persist = persist_all
     DaskMethodsMixin.persist = persist
-    return _Setting({"scheduler": dask_get, _SHUFFLE: shuffle})
+    return _Setting({"scheduler": get, _SHUFFLE: shuffle})
 
 
 def disable_dask() -> Any:
