@@ -107,3 +107,19 @@ def test_calls_do_not_see_what_others_have_changed() -> None:
         joblib.Parallel()(joblib.delayed(square)(i) for i in range(200))  # so quick that joblib makes batches of them
         assert joblib.Parallel()(joblib.delayed(model.fit)(i) for i in range(4)) == [[0], [1], [2], [3]]
     assert model.fitted == []
+
+
+def wait_or_fail(end: Path, fails: bool) -> None:
+    if fails:
+        raise KeyError("bad batch")
+    try:
+        eventually(end.exists, "the test has ended")
+    finally:
+        end.touch()
+
+
+def test_a_failure_is_raised_without_waiting_for_an_earlier_call(tmp_path: Path) -> None:
+    calls = [joblib.delayed(wait_or_fail)(tmp_path / "end", fails) for fails in (False, True)]
+    with joblib.parallel_backend("mobula", n_jobs=2), pytest.raises(KeyError):
+        joblib.Parallel()(calls)
+    assert not (tmp_path / "end").exists()

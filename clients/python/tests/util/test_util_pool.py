@@ -298,3 +298,18 @@ def test_short_batches_count_for_maxtasksperchild() -> None:
     with Pool(1, maxtasksperchild=100) as pool:
         pids = pool.map(lambda _: os.getpid(), range(300), chunksize=1)
     assert [pids.count(pid) for pid in dict.fromkeys(pids)] == [100] * 3
+
+
+def wait_or_fail(end: Path, x: int) -> int:
+    if x == 0:
+        eventually(end.exists, "the test has ended")
+    return fail(x)
+
+
+@pytest.mark.parametrize("name", ["map", "starmap", "map_async"])
+def test_a_map_raises_without_waiting_for_an_earlier_call(pool: Pool, tmp_path: Path, name: str) -> None:
+    values = [(x,) if name == "starmap" else x for x in range(6)]
+    with pytest.raises(ValueError, match="no 3"):
+        getattr(pool, name)(partial(wait_or_fail, tmp_path / "end"), values, 1).get()
+    (tmp_path / "end").touch()
+    assert pool.map(square, range(3)) == [0, 1, 4]

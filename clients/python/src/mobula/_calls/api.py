@@ -149,12 +149,9 @@ def _get_other(x: Any, timeout: float | None) -> Any:
 
 def _get_each(xs: list[Any], timeout: float | None) -> list[Any]:
     """Gets refs of several sessions, or objects that behave like refs, such as the results of compiled graphs."""
-    if timeout is None:
-        return [get(x) for x in xs]
-    import time
+    from mobula._calls.get_each import get_each
 
-    deadline = time.monotonic() + timeout
-    return [get(x, timeout=max(0.0, deadline - time.monotonic())) for x in xs]
+    return get_each(xs, timeout)
 
 
 def _warn_in_loop() -> None:

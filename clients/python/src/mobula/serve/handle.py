@@ -82,6 +82,26 @@ class _Response:
                 self._call.outcome.exception(timeout_s)
 
 
+class _Outcome:
+    """The state of a response, for a `mobula.get` of a list."""
+
+    default_timeout = None
+
+    def __init__(self, response: _Response) -> None:
+        self._response = response
+
+    def wait(self, timeout: float) -> bool:
+        try:
+            self._response._wait(timeout)
+        except TimeoutError:
+            return False
+        return True
+
+    def has_failed(self) -> bool:
+        outcome = self._response._call.outcome
+        return outcome.done() and (outcome.cancelled() or outcome.exception() is not None)
+
+
 class DeploymentResponse(_Response):
     """The future result of a call.
 
@@ -116,6 +136,9 @@ class DeploymentResponse(_Response):
         except TimeoutError:
             raise GetTimeoutError(f"there was no response within {timeout} s") from None
         return self.result()
+
+    def _mobula_outcome(self) -> _Outcome:
+        return _Outcome(self)
 
     def _to_object_ref_sync(self) -> ObjectRef[Any]:
         """Returns the ref of the result, when that is there."""

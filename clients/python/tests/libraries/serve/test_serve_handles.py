@@ -215,3 +215,19 @@ def test_a_cancelled_request_cancels_its_queued_calls(how):
 def test_a_result_accepts_the_keyword_that_skips_the_check_of_ray():
     handle = serve.run(serve.deployment(lambda word: word.upper(), name="upper").bind())
     assert handle.remote("hi").result(_skip_asyncio_check=True) == "HI"
+
+
+def test_a_get_of_responses_raises_without_waiting_for_an_earlier_one():
+    @serve.deployment
+    async def rank(fails):
+        if fails:
+            raise KeyError("bad batch")
+        await asyncio.Event().wait()
+
+    handle = serve.run(rank.bind())
+    responses = [handle.remote(False), handle.remote(True)]
+    with pytest.raises(KeyError):
+        mobula.get(responses, timeout=60)
+    with pytest.raises(mobula.exceptions.GetTimeoutError):
+        mobula.get([responses[0], responses[0]], timeout=0.1)
+    responses[0].cancel()

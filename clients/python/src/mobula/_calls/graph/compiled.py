@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from mobula import exceptions
 from mobula._calls.api import get, kill, wait
+from mobula._calls.get_each import RefOutcome
 from mobula._calls.graph import drawing
 from mobula._calls.graph.inputs import DAGInputData
 
@@ -163,6 +164,9 @@ class CompiledDAGRef:
     def _mobula_get(self, timeout: float | None) -> Any:
         # `mobula.get` calls this method on objects that are not ObjectRefs.
         return self.get(timeout)
+
+    def _mobula_outcome(self) -> RefOutcome:
+        return RefOutcome(self._ref, _default_timeout())
 
     def __reduce__(self) -> NoReturn:
         raise TypeError("Serialization of CompiledDAGRef is not supported.")

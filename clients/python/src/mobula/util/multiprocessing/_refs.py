@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 from typing import Any
 
@@ -33,6 +33,10 @@ class RefWaiter:
         by_ref = {batch.ref: batch for batch in batches}
         ready, _ = mobula.wait(list(by_ref), timeout=None if timeout is None else max(0.0, timeout))
         return by_ref[ready[0]] if ready else None
+
+    def ended(self, batches: Iterable[RefBatch]) -> list[RefBatch]:
+        """Returns those of the batches that have finished, without waiting."""
+        return [batch for batch in batches if self.wait([batch], 0)]
 
     def when_ended(self, batches: Sequence[RefBatch], tell: Callable[[], object]) -> None:
         """Calls ``tell`` once, when all batches have finished."""

@@ -11,7 +11,7 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import chain, islice
+from itertools import chain, filterfalse, islice
 from multiprocessing import TimeoutError
 from queue import SimpleQueue
 from typing import Any, NoReturn
@@ -40,6 +40,14 @@ apply to queued calls.
 
 _COPIED_BYTES = 1 << 20  # limits.md: writableArrays
 """A process gets writable copies of arrays up to this size, and views of shared memory for larger arrays."""
+
+_LOOK_SECONDS = 0.1
+"""While a map waits for one batch, it looks for a failure of the later batches this often."""
+
+
+def _raise_failure(outcomes: list[Any]) -> None:
+    if Failure in map(type, outcomes):
+        raise next(outcome.error for outcome in outcomes if type(outcome) is Failure)
 
 
 class AsyncResult:
@@ -101,6 +109,21 @@ class AsyncResult:
             for batch in self._batches
         )
 
+    def _raise_early(self, deadline: float) -> None:
+        """Waits for the batches until the deadline, but raises the first error in their order that is known."""
+        pending = deque(self._batches)
+        while len(pending) > 1:
+            left = deadline - time.monotonic()
+            if self._processes.wait([pending[0]], min(_LOOK_SECONDS, left)):
+                _raise_failure(pending.popleft().outcomes())
+                continue
+            ended = self._processes.ended(pending)
+            for batch in ended:
+                _raise_failure(batch.outcomes())
+            if left <= 0:
+                return
+            pending = deque(filterfalse(set(ended).__contains__, pending))
+
     def wait(self, timeout: float | None = None) -> None:
         """Waits until the outcome is known, at most ``timeout`` seconds."""
         self._wait(timeout)
@@ -108,13 +131,16 @@ class AsyncResult:
     def get(self, timeout: float | None = None) -> Any:
         """Returns the result, or raises the call's exception.
 
+        If one call of a map has failed, it raises without waiting for the other calls, which keep running.
         Raises ``multiprocessing.TimeoutError`` after ``timeout`` seconds.
         """
-        if not self._wait(timeout):
+        deadline = math.inf if timeout is None else time.monotonic() + timeout
+        if len(self._batches) > 1:
+            self._raise_early(deadline)
+        if not self._wait(None if timeout is None else deadline - time.monotonic()):
             raise TimeoutError
         outcomes = self._outcomes()
-        if Failure in map(type, outcomes):
-            raise next(outcome.error for outcome in outcomes if type(outcome) is Failure)
+        _raise_failure(outcomes)
         return outcomes[0] if self._single else list(outcomes)
 
     def ready(self) -> bool:

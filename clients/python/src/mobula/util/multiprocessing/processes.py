@@ -14,7 +14,7 @@ import pickle
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 from typing import Any, TypeAlias
 
@@ -434,6 +434,15 @@ class Processes:
             if not ready:
                 return None
             self._end(ready[0])
+
+    def ended(self, batches: Iterable[Batch]) -> list[Batch]:
+        """Returns those of the batches that have finished, without waiting."""
+        with self._lock:
+            refs = list(self._busy)
+        if refs and not self.lost():
+            for ref in mobula.wait(refs, num_returns=len(refs), timeout=0)[0]:
+                self._end(ref)
+        return [batch for batch in batches if batch.ended]
 
     def when_ended(self, batches: Sequence[Batch], tell: Callable[[], object]) -> None:
         """Calls ``tell`` when all the batches have finished, or immediately if they already have.
