@@ -62,10 +62,9 @@ def assert_whole(create, case, capsys):
 
 
 def assert_checked(create, capsys):
-    assert first_config(create, {"x": X}, {"x": 1.5, "lr": 1}) == {"x": 1.5, "lr": 1}
-    warned = capsys.readouterr().err
-    assert "x=1.5, which is outside Float(0, 1)" in warned
-    assert "the name 'lr', which the search space lacks" in warned
+    with pytest.warns(UserWarning, match="the name 'lr', which the search space lacks"):
+        assert first_config(create, {"x": X}, {"x": 1.5, "lr": 1}) == {"x": 1.5, "lr": 1}
+    assert "x=1.5, which is outside Float(0, 1)" in capsys.readouterr().err
 
 
 _RANGES = {

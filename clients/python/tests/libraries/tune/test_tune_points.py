@@ -132,3 +132,14 @@ def test_an_experiment_runs_points_that_do_not_fit(kind, node, tmp_path):
     assert len(results) == 4 and not results.errors
     assert [result.config["lr"] for result in results][:3] == [0, None, "a"]
     assert [result.config["w"] for result in results][1:3] == [None, [0.5, 0.5, 0.5]]
+
+
+def test_a_name_that_optunas_function_does_not_use_gives_a_warning():
+    def space(trial):
+        trial.suggest_float("opt/lr", 0, 1)
+
+    points = [{"opt": {"lr": 0.5}}, {"opt": {"rate": 0.5}}]
+    searcher = OptunaSearch(space, metric="loss", mode="min", points_to_evaluate=points)
+    assert searcher.suggest("first") == points[0]
+    with pytest.warns(UserWarning, match="the name 'opt/rate'"):
+        searcher.suggest("second")

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 import numbers
+import warnings
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
@@ -145,7 +146,12 @@ def check(point: Metrics, *spaces: Metrics, own_names: Collection[str] = ()) -> 
     known = {_space.name_of(path) for space in spaces for path, _ in _space.leaves(space)}
     for name in others:
         if not any(f"{other}/".startswith(f"{name}/") for other in known):
-            warn(f"points_to_evaluate has the name {name!r}, which the search space lacks")
+            warn_of_name(name)
+
+
+def warn_of_name(name: str) -> None:
+    """Warns that a point has a name that is not searched, which is usually misspelt."""
+    warnings.warn(f"points_to_evaluate has the name {name!r}, which the search space lacks", stacklevel=2)
 
 
 def _is_within(variable: Domain | Metrics, value: Any) -> bool:

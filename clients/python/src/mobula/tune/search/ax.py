@@ -8,15 +8,12 @@ from typing import Any
 
 from mobula._library_api.ray_options import refuse_attributes
 from mobula.air._metrics import Metrics, number
+from mobula.tune.search._ax_clients import adapter, ax, new_client
 from mobula.tune.search._axes import Span
-from mobula.tune.search._flat import FlatSearcher, library
+from mobula.tune.search._flat import FlatSearcher
 from mobula.tune.search.sample import Categorical, Integer, seed_from
 
 __all__ = ["AxSearch"]
-
-
-def _ax(module: str) -> Any:
-    return library(f"ax.{module}", "AxSearch", "ax-platform")
 
 
 def _parameter(name: str, axis: Span | Categorical) -> Metrics:
@@ -30,16 +27,9 @@ def _parameter(name: str, axis: Span | Categorical) -> Metrics:
     return {"name": name, "type": "range", "bounds": bounds, "value_type": kind.__name__, "log_scale": axis.log}
 
 
-def _experiment_of(client: Any) -> Any:
-    try:
-        return client.experiment
-    except (AssertionError, ValueError):  # The client has none yet.
-        return None
-
-
 @refuse_attributes("convert_search_space")
 class AxSearch(FlatSearcher):
-    """Asks an ``AxClient`` for configurations. A trial without finite values of all metrics counts as failed.
+    """Asks a client of Ax for configurations. A trial without finite values of all metrics counts as failed.
 
     Args:
         space: instead of the experiment's space: Tune's domains, or Ax's list of parameters.
@@ -48,8 +38,9 @@ class AxSearch(FlatSearcher):
         points_to_evaluate: configurations that are tried first.
         parameter_constraints: linear constraints on ranges, such as "x + y <= 2".
         outcome_constraints: constraints on other metrics that trials report, such as "size <= 3".
-        ax_client: a client to use. If it has an experiment, that gives the space, the objective and the constraints.
-        **ax_kwargs: arguments of a new ``AxClient``, such as ``random_seed``.
+        ax_client: an ``ax.api.client.Client`` or an ``AxClient`` to use. If it has an experiment, that gives the space,
+            the objective and the constraints.
+        **ax_kwargs: arguments of a new client, such as ``random_seed``. It is an ``AxClient`` if Ax has that class.
     """
 
     def __init__(
@@ -64,15 +55,13 @@ class AxSearch(FlatSearcher):
         **ax_kwargs: Any,
     ) -> None:
         if ax_client is not None and ax_kwargs:
-            raise ValueError(f"{', '.join(ax_kwargs)} would be for a new AxClient: pass them to your ax_client")
-        self._ax = ax_client or _ax("service.ax_client").AxClient(**ax_kwargs)
-        self._adopts = _experiment_of(self._ax) is not None
+            raise ValueError(f"{', '.join(ax_kwargs)} would be for a new client: pass them to your ax_client")
+        self._ax = ax_client or new_client(ax_kwargs)
+        self._adopts = adapter(self._ax).experiment() is not None
         if self._adopts:
             if space or parameter_constraints or outcome_constraints:
                 raise ValueError("the experiment of ax_client has its own space and constraints: give them only once")
-            objective = self._ax.experiment.optimization_config.objective
-            if len(self._ax.objective_names) == 1:
-                own = self._ax.objective_name, "min" if objective.minimize else "max"
+            if (own := adapter(self._ax).goal()) is not None:
                 if (metric or own[0], mode or own[1]) != own:
                     raise ValueError(f"the experiment of ax_client has the metric {own[0]!r} and the mode {own[1]!r}")
                 metric, mode = own
@@ -88,42 +77,42 @@ class AxSearch(FlatSearcher):
 
     @property
     def client(self) -> Any:
-        """The ``AxClient``, for example for its ``get_best_parameters``. It sees a choice as the index of its value."""
-        if not self._adopts and _experiment_of(self._ax) is None:
+        """Ax's client, for example to ask for the best parameters. It sees a choice as the index of its value."""
+        if not self._adopts and adapter(self._ax).experiment() is None:
             free = self._free_axes()
-            goal = _ax("service.ax_client").ObjectiveProperties(minimize=self._mode == "min")
-            self._ax.create_experiment(
-                parameters=self._native or [_parameter(name, axis) for name, axis in free.items()],
-                objectives={str(self._metric or "_metric"): goal},
-                **self._constraints,
-            )
+            parameters = self._native or [_parameter(name, axis) for name, axis in free.items()]
+            adapter(self._ax).create(parameters, str(self._metric or "_metric"), str(self._mode), self._constraints)
         return self._ax
 
     def suggest(self, trial_id: str) -> Metrics | str | None:
         """Returns a given point or Ax's. Returns None while Ax needs the results of the running trials."""
-        client = self.client
+        client = adapter(self.client)
         point = self._points.pop(0) if self._points else {}
-        errors = _ax("exceptions.core")
+        errors = ax("exceptions.core")
+        started: tuple[Metrics, int] | None
         try:
             if point:
-                given = self._proposal(point, list(client.experiment.parameters))
-                proposal, index = client.attach_trial(given if self._is_native else self._drawn(self._rng) | given)
+                given = self._proposal(point, list(client.experiment().parameters))
+                started = client.attach(given if self._is_native else self._drawn(self._rng) | given)
             else:
-                proposal, index = client.get_next_trial()
-        except (errors.DataRequiredError, _ax("exceptions.generation_strategy").MaxParallelismReachedException):
+                started = client.propose()
+        except (errors.DataRequiredError, ax("exceptions.generation_strategy").MaxParallelismReachedException):
             if not self._indexes:
                 raise
             return None
         except errors.OptimizationComplete:
             return self.FINISHED
-        self._indexes[trial_id] = index
+        if started is None:
+            return None if self._indexes else self.FINISHED
+        proposal, self._indexes[trial_id] = started
         return self._config(proposal, point)
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
         """Passes the objective and the constrained metrics to Ax."""
+        client = adapter(self._ax)
         index = self._indexes.pop(trial_id)
-        values = {name: number(result or {}, name) for name in self._ax.experiment.metrics}
+        values = {name: number(result or {}, name) for name in client.experiment().metrics}
         if error or None in values.values():
-            self._ax.log_trial_failure(index)
+            client.fail(index)
         else:
-            self._ax.complete_trial(index, {name: (value, None) for name, value in values.items()})
+            client.complete(index, values)

@@ -32,13 +32,42 @@ def _parameter(axis: Span | Categorical) -> object:
     return parameter.set_integer_casting() if isinstance(axis.domain, Integer) else parameter
 
 
+def _is_sequential(optimizer: Any) -> bool:
+    """Reports whether an optimizer would block in ``ask`` until it has the previous result.
+
+    An optimizer such as ``NGOpt`` does not say so itself, but passes its calls to others that do.
+    """
+    kind = _nevergrad().optimization.Optimizer
+    found = {id(optimizer): optimizer}
+    unvisited = [optimizer]
+    while unvisited:
+        for value in vars(unvisited.pop()).values():
+            for part in value if isinstance(value, list) and value and isinstance(value[0], kind) else [value]:
+                if isinstance(part, kind) and id(part) not in found:
+                    found[id(part)] = part
+                    unvisited.append(part)
+    return any(each.no_parallelization for each in found.values())
+
+
+def _ask(optimizer: Any) -> Any:
+    try:
+        return optimizer.ask()
+    except TypeError as error:
+        if "Python scalars" in str(error):
+            error.add_note(
+                "The metamodels of Nevergrad 1.0.12 do not work with NumPy 2.4: "
+                "pip install 'numpy<2.4', or choose another optimizer, such as OnePlusOne"
+            )
+        raise
+
+
 @refuse_attributes("convert_search_space")
 class NevergradSearch(FlatSearcher):
     """Asks an optimizer of Nevergrad for configurations. A trial without a finite result counts as the worst so far.
 
     Args:
         optimizer: a class such as ``nevergrad.optimizers.OnePlusOne``, a configured optimizer, or an instance that
-            already has its parametrization. The default is ``NGOpt``.
+            already has its parametrization. The default is ``OnePlusOne``, which can run any number of trials at once.
         optimizer_kwargs: arguments of the optimizer's class. Its ``budget`` is by default ``num_samples``.
         space: instead of the experiment's space: Tune's domains, or a ``nevergrad.p.Dict``. For an instance whose
             parametrization is a vector, it is the list of the names of its elements.
@@ -66,7 +95,7 @@ class NevergradSearch(FlatSearcher):
             raise ValueError("a list of names needs an instance of an optimizer with one dimension for each name")
         own = space if isinstance(space, dict) else None
         super().__init__(own, metric, mode, points_to_evaluate, is_native=is_instance or self._native is not None)
-        self._create = None if is_instance else optimizer or nevergrad.optimizers.NGOpt
+        self._create = None if is_instance else optimizer or nevergrad.optimizers.OnePlusOne
         self._options = dict(optimizer_kwargs or {})
         self._nevergrad_opt: Any = optimizer if is_instance else None
         self._candidates: dict[str, Any] = {}
@@ -103,7 +132,7 @@ class NevergradSearch(FlatSearcher):
     def suggest(self, trial_id: str) -> Metrics | None:
         """Returns a given point or the optimizer's. A sequential optimizer first waits for the running trial."""
         optimizer = self.optimizer
-        if self._candidates and optimizer.no_parallelization:
+        if self._candidates and _is_sequential(optimizer):
             return None
         point = self._points.pop(0) if self._points else {}
         if point:
@@ -115,7 +144,7 @@ class NevergradSearch(FlatSearcher):
             else:
                 candidate.value = values if isinstance(candidate.value, dict) else ((), values)
         else:
-            candidate = optimizer.ask()
+            candidate = _ask(optimizer)
         self._candidates[trial_id] = candidate
         return self._config(self._named(candidate.value), point)
 

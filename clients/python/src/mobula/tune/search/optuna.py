@@ -235,7 +235,9 @@ class OptunaSearch(Searcher):
         trial = self._trials[trial_id] = self.study.ask(self._distributions)
         if self._define:
             constants = self._define(trial)
-            return self._nested({**trial.params, **(constants or {})})
+            defined = {**trial.params, **(constants or {})}
+            self._check_names(trial, defined)
+            return self._nested(defined)
         params = trial.params
         values = {
             name: axis[_labels(axis).index(params[name])] if isinstance(axis, Categorical) else axis.value(params[name])
@@ -244,6 +246,14 @@ class OptunaSearch(Searcher):
         named, others = self._split(self._point_of(trial))
         values |= {_space.name_of(path): params[_space.name_of(path)] for path in self._native}
         return _space.merged(self._own, values | named | others)
+
+    def _check_names(self, trial: Any, defined: Metrics) -> None:
+        """Warns of the names of a trial's starting point that the function of the space has not used."""
+        index: int = trial.user_attrs.get(_POINT, len(self._points))
+        for point in self._points[index : index + 1]:
+            for name in (_space.name_of(path) for path, _ in _space.leaves(dict(point))):
+                if not any(f"{name}/".startswith(f"{other}/") for other in defined):
+                    _points.warn_of_name(name)
 
     def _nested(self, values: Metrics) -> Metrics:
         """Turns names such as "optimizer/lr" into nested dicts.

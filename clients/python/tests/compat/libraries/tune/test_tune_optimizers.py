@@ -156,6 +156,59 @@ def test_ax_waits_for_results_and_finishes_with_its_space():
 
 
 @inside
+@pytest.mark.parametrize(("metric", "mode"), [("val/loss", "min"), ("gain", "max")])
+def test_ax_works_without_the_client_that_it_has_deprecated(metric, mode, monkeypatch, tmp_path):
+    from ax.api.client import Client
+
+    monkeypatch.delattr("ax.service.ax_client.AxClient")
+    mixed = AxSearch({"net": {"n": tune.lograndint(1, 9), "act": tune.choice("abc")}}, "loss", "min")
+    assert mixed.suggest("first")["net"]["act"] in "abc"
+    space = {"x": tune.uniform(0, 1)}
+    first, second = (
+        AxSearch(space, metric, mode, [{"x": 0.5}], outcome_constraints=["size <= 3"], random_seed=1) for _ in range(2)
+    )
+
+    def report(config):
+        return {"val/loss": abs(config["x"] - 0.8), "gain": -abs(config["x"] - 0.8), "size": config["x"]}
+
+    assert search(first, 7, report)[0]["x"] == 0.5
+    first.suggest("fails")
+    first.on_trial_complete("fails", error=True)
+    first.save_to_dir(tmp_path)
+    second.restore_from_dir(tmp_path)
+    assert isinstance(second.client, Client)
+    assert statistics.median(abs(config["x"] - 0.8) for config in search(second, 3, report)) < 0.15
+    assert list(second.client.summarize()["trial_status"]).count("FAILED") == 1
+    adopted = AxSearch(ax_client=second.client)
+    assert (adopted.metric, adopted.mode) == (metric, mode)
+
+    own = [{"name": "x", "type": "range", "bounds": [0, 1.0]}, {"name": "kind", "type": "fixed", "value": "a"}]
+    limited = AxSearch(own, "loss", "min", parameter_constraints=["x <= 0.5"])
+    assert all(config["kind"] == "a" and 0 < config["x"] <= 0.5 for config in search(limited, 3)[1:])
+    waiting = AxSearch({"x": tune.uniform(0, 1)}, "loss", "min")
+    assert [waiting.suggest(str(number)) for number in range(9)][-1] is None
+
+
+@inside
+@pytest.mark.parametrize("names", ["x", "xy"])
+def test_the_default_of_nevergrad_runs_trials_at_once_and_can_be_saved(names, tmp_path):
+    searcher = NevergradSearch()
+    searcher.set_search_properties("loss", "min", dict.fromkeys(names, tune.uniform(0, 1)), num_samples=100)
+    assert all(searcher.suggest(f"running {number}") for number in range(4))
+    search(searcher, 96)
+    searcher.save_to_dir(tmp_path)
+
+
+@inside
+def test_an_optimizer_that_chooses_a_sequential_one_waits_for_the_running_trial():
+    searcher = NevergradSearch(optimizer=importlib.import_module("nevergrad").optimizers.NGOpt)
+    searcher.set_search_properties("loss", "min", dict.fromkeys("xy", tune.uniform(0, 1)), num_samples=10)
+    assert searcher.suggest("first") and searcher.suggest("second") is None
+    searcher.on_trial_complete("first", {"loss": 1})
+    assert len(search(searcher, 9)) == 9
+
+
+@inside
 def test_nevergrad_takes_its_own_spaces_and_instances():
     import nevergrad as ng
 
