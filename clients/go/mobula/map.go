@@ -121,6 +121,8 @@ func (r *mapRun[In, Out]) cancel() {
 	for _, ref := range r.refs {
 		if !ref.Ready() {
 			_ = Cancel(ref) // It fails only if the ref is empty, or if the session has closed.
+		} else if o := ref.state.Object; o != nil {
+			o.IgnoreError()
 		}
 	}
 	r.chains.Cancel()

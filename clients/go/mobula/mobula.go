@@ -273,7 +273,7 @@ func connect(
 	var p *printer
 	if !c.quiet {
 		p = newPrinter(c.output)
-		cfg.Notice = p.notice
+		cfg.Notice, cfg.Unhandled = p.notice, p.warn
 	}
 	var s *session.Session
 	closeNode := func(context.Context) error { return nil }

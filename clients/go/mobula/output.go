@@ -3,6 +3,7 @@ package mobula
 import (
 	"fmt"
 	"io"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -65,6 +66,16 @@ func (p *printer) notice(n *mobulav1.Notice) {
 	default:
 		p.dropped.Add(1)
 	}
+}
+
+// warn queues a warning. Any goroutine may call it.
+func (p *printer) warn(lines []string) {
+	p.notice(&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: lines})
+}
+
+// warnInWorker writes a warning to the standard error of a worker, which the node passes on to the driver.
+func warnInWorker(lines []string) {
+	_, _ = io.WriteString(os.Stderr, wire.NoticeText(&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: lines}))
 }
 
 // run writes until the session is done. It calls written with the number of each notice of output that it has written.

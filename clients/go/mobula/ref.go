@@ -150,7 +150,11 @@ func Wait[R AnyRef](ctx context.Context, refs []R, k int, timeout time.Duration)
 	}
 	isReady := func(r R) bool {
 		o, _ := r.ref()
-		return o == nil || o.Ready()
+		if o == nil || !o.Ready() {
+			return o == nil
+		}
+		o.MarkRead()
+		return true
 	}
 	first := 0
 	for first < k && isReady(refs[first]) {
@@ -231,6 +235,7 @@ func (r Ref[T]) MobulaEncodeRef() (codec.Ref, error) {
 	if r.state.Object == nil {
 		return codec.Ref{}, nil
 	}
+	r.state.Object.IgnoreError() // The receiver may read it.
 	return codec.Ref{ID: r.state.Object.ID(), Session: r.state.Object.Session(), Hold: r.state.Object}, nil
 }
 

@@ -118,6 +118,7 @@ func runWorker(child *takeover.Child) error {
 	terminate := make(chan os.Signal, 1)
 	signal.Notify(terminate, syscall.SIGTERM)
 	s, err := session.Open(ctx, child.Conn(), session.Config{
+		Unhandled: warnInWorker,
 		Hello: &mobulav1.Hello{
 			Build:           Version(),
 			Role:            mobulav1.Role_ROLE_WORKER,

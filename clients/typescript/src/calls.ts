@@ -491,6 +491,7 @@ function submit(
   const needs = inside.length + put.length > 0 ? [...uses, ...inside, ...put] : uses;
   const entry = session.submit(template, call, needs, makeSink);
   if (template.kind !== TemplateKind.ACTOR) recordCall(session, entry, needs);
+  else session.unread.ignore(entry); // the node reports a failed constructor
   if (shared?.length) session.storedArguments.submitted(entry, shared);
   for (const one of put) session.release(one); // the call holds them
   if (signal) {

@@ -29,6 +29,8 @@ export class Entry {
   declare successor?: { readonly session: { release(entry: Entry): void }; readonly entry: Entry } | undefined;
   /** Whether the node has not given the session a hold yet. */
   declare isExpected?: boolean;
+  /** Who takes care of an error: a reader in this process, or somebody else. It is merely declared too. */
+  declare interest?: "read" | "elsewhere";
   #watchers: Set<() => void> | undefined;
 
   /**

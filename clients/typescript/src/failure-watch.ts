@@ -1,19 +1,17 @@
 // Waits for the objects of a list in their order, but not beyond the failure of a later one.
 
-import { ValueFormat } from "./gen/mobula/v1/value_pb.js";
 import type { Held } from "./refs.js";
 import { countdown } from "./session.js";
+import { isEncodedError } from "./unread-errors.js";
 
-const FORMAT_TAG = 0x08;
 /**
  * How long a get that knows of a failure waits for an earlier object that it has requested. That one may have failed
  * long ago, and its error comes first.
  */
 const EARLIER_ERROR_MS = 100;
 
-/** Reports whether an object's value is an error. The format is the first field of an encoded value. */
-function hasFailed({ entry: { value } }: Held): boolean {
-  return value?.[0] === FORMAT_TAG && value[1] === ValueFormat.ERROR;
+function hasFailed({ entry }: Held): boolean {
+  return isEncodedError(entry.value);
 }
 
 /** Watches the objects of one get. The caller must call `close`. */

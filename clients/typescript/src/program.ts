@@ -378,6 +378,7 @@ export async function get(refs: Ref<unknown> | readonly Ref<unknown>[], options:
     for (const one of held) values.push(await getValue(one, { ...left(), signal: watch.signal }, found));
     return values;
   } catch (error) {
+    for (const { session, entry } of held) session.unread.read(entry); // the first error stands for all
     if (error === watch) await getValue(await watch.first(), left(), found); // It throws.
     throw error;
   } finally {
@@ -418,6 +419,7 @@ export async function wait<R extends Ref<unknown>>(
       });
   }
   const ready = new Set(refs.filter((ref) => isDone(heldBy(ref))).slice(0, count));
+  for (const { session, entry } of [...ready].map(heldBy)) session.unread.read(entry);
   return { ready: [...ready], rest: refs.filter((ref) => !ready.has(ref)) };
 }
 

@@ -99,6 +99,7 @@ export function packFor(
 
 /** Returns the entry of a ref or an actor that is used in a call. It throws if the session cannot use it. */
 export function use(session: Session, held: Held): Entry {
+  held.session.unread.ignore(held.entry); // whoever gets the ref gets its error too
   if (held.session === session) return held.entry;
   if (session.driver && session.driver === held.session.driver) {
     if (held.session.ended && !(held.actor && session.welcome.adopts)) held.session.admit(); // throws
@@ -127,6 +128,7 @@ export async function getValue(
   const { session, entry } = held;
   entry.holds++; // the program may drop its ref meanwhile
   try {
+    session.unread.read(entry);
     const left = session.relay && countdown(options);
     if (!entry.value) await session.until("value", entry, options);
     noteResult();

@@ -42,6 +42,7 @@ import { encodeError, fromErrorValue } from "./remote-error.js";
 import { StoredArguments } from "./stored-arguments.js";
 import { releaseCpus, running } from "./task.js";
 import { Transfers } from "./transfers.js";
+import { UnreadErrors } from "./unread-errors.js";
 import { ids, lay, open } from "./values/stored.js";
 import type { Packed } from "./values/write.js";
 import {
@@ -110,6 +111,7 @@ export class Session {
     put: (copy, uses, done) => this.#putLarge(copy, uses, this.#store(copy, {}), done),
     release: (entry) => this.release(entry),
   });
+  readonly unread = new UnreadErrors(collectGarbage);
   readonly #transfers: Transfers | undefined; // a remote driver uses it in place of shared memory
   readonly #connection: Connection;
   readonly #frames: Frames;
@@ -487,6 +489,7 @@ export class Session {
   release(entry: Entry): void {
     if (--entry.holds > 0) return;
     this.#objects.delete(entry.key);
+    this.unread.released(entry);
     entry.sink?.released?.();
     entry.successor?.session.release(entry.successor.entry);
     if (!entry.isExpected) this.#sendRelease(entry);
@@ -570,6 +573,7 @@ export class Session {
   // Other requests
 
   cancel(entry: Entry, force: boolean, recursive: boolean): void {
+    this.unread.ignore(entry);
     this.enqueue(
       FrameKind.CANCEL,
       toBinary(CancelSchema, create(CancelSchema, { objectId: entry.id, force, recursive })),
@@ -706,7 +710,8 @@ export class Session {
       const idAt = (at: number) => Buffer.concat([alias.subarray(at, at + 16)], ID_BYTES);
       const entry = this.#objects.get(keyOf(idAt(0), this.welcome.idRoot));
       if (entry) entry.aliasOf = idAt(16);
-    } else {
+    } else if (notice.kind === Notice_Kind.WARNING && notice.source) this.unread.constructorFailed(notice);
+    else {
       this.#listener.notice?.(notice);
       // The program's own node prints the output that is not acknowledged when the program exits.
       if (this.#connection.owned && (notice.kind === Notice_Kind.STDOUT || notice.kind === Notice_Kind.STDERR)) {
@@ -736,6 +741,7 @@ export class Session {
         this.storedArguments.finished(first);
       }
       if (!entry) return;
+      this.unread.arrived(entry, value);
     } else if (entry.asked === "ready" || value.length > 0) entry.asked = "";
     entry.submitted = false;
     entry.ready = true;
@@ -805,6 +811,7 @@ export class Session {
   }
 
   async #close(): Promise<void> {
+    this.unread.close();
     if (!this.#ended) {
       const failure =
         Number(process.exitCode ?? 0) === 0

@@ -51,6 +51,7 @@ export class Items implements ResultSink {
     while (this.#arrived.length === 0) {
       if (this.#closed) return undefined;
       if (stream.ready) {
+        session.unread.read(stream);
         await session.until("value", stream, {});
         await session.read(stream.value ?? new Uint8Array());
         return undefined;
@@ -69,6 +70,7 @@ export class Items implements ResultSink {
   close(cancel: boolean): void {
     if (this.#closed) return;
     this.#closed = true;
+    if (cancel) this.#session.unread.ignore(this.#stream);
     for (const item of this.#arrived.splice(0)) this.#session.release(item);
     if (this.#stream.ready || this.#session.ended) return;
     this.#stream.notify(); // wakes a waiting reader

@@ -137,3 +137,33 @@ test("what is missing is said", async () => {
   const { stderr } = await program("await mobula.init();", { MOBULA_BINARY: "/nowhere/mobula" });
   assert.match(stderr, /MOBULA_BINARY=\/nowhere\/mobula is not a program/);
 });
+
+test("an error that nobody reads is printed once, and no other error is", async () => {
+  const { stderr, code } = await program(`
+    await mobula.init({ numCpus: 1 });
+    const fail = mobula.pythonFunction("functions", "fail");
+    await fail.call("read").catch(() => {});
+    await mobula.get([fail.remote("first of a list"), fail.remote("second of a list")]).catch(() => {});
+    await fail.call(fail.remote("argument")).catch(() => {});
+    await mobula.wait([fail.remote("waited for")]);
+    const Counter = mobula.pythonClass("functions", "Counter");
+    await Counter.remote(1, "read").add.call(1).catch(() => {});
+
+    let shown = 0;
+    const write = process.stderr.write.bind(process.stderr);
+    process.stderr.write = (text) => ((shown += Number(text.includes("Unhandled error"))), write(text));
+    const kept = Counter.remote(1, 2, "never called");
+    fail.remote("dropped");
+    while (shown < 2) await new Promise((resolve) => setTimeout(resolve, 20));
+    const held = fail.remote("held");
+    await fail.call("after it").catch(() => {});
+    globalThis.kept = [kept, held];
+  `);
+  assert.equal(code, 0, stderr);
+  const warnings = stderr.split("\n").filter((line) => line.includes("Unhandled error"));
+  assert.deepEqual(
+    warnings.map((line) => /constructor|dropped|held/.exec(line)?.[0] ?? line).sort(),
+    ["constructor", "dropped", "held"],
+    stderr,
+  );
+});

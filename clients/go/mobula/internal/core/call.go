@@ -302,6 +302,9 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 	}
 	span.End(err)
 	runtime.KeepAlive(c)
+	if err == nil && c.f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
+		first.IgnoreError() // The node reports a failed constructor.
+	}
 	if err == nil && c.ctx.Done() != nil {
 		c.rt.watch.add(c.ctx, first, sub.Sequence)
 	}

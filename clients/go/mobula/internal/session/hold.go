@@ -112,6 +112,7 @@ func (r *releases) flush() {
 	r.ids, r.unpin, r.forget, r.armed = nil, nil, nil, false
 	r.mu.Unlock()
 	r.s.adoptions.released(ids)
+	r.s.unread.released(ids)
 	unpin = r.s.store.forget(ids, r.s.store.forget(forget, unpin))
 	const most = 40_000 * id.ObjectSize
 	for len(unpin) > 0 {

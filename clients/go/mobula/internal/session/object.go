@@ -37,6 +37,7 @@ type Object struct {
 	value    []byte        // encoded Value; immutable once state is stateHere
 	waiters  []*waiter     // guarded by s.mu
 	shared   bool          // one cleanup serves several handles
+	interest interest      // guarded by s.mu
 	released atomic.Bool
 	cleanup  runtime.Cleanup
 }
@@ -130,6 +131,7 @@ func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 	s := o.s
 	for o.state.Load() != stateHere {
 		s.mu.Lock()
+		o.interest = interestRead
 		if value := s.store.readLocked(o.id); value != nil {
 			s.mu.Unlock()
 			return value, nil
@@ -158,6 +160,7 @@ func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 			return *w.lent, nil
 		}
 	}
+	o.MarkRead()
 	return o.value, nil
 }
 
@@ -409,6 +412,9 @@ func (s *Session) resultLocked(payload []byte) error {
 		return fmt.Errorf("result %d of submission %d, which waits for none", r.GetIndex(), r.GetSequence())
 	}
 	stored := s.storedLocked(o.id, r.GetValue())
+	if isError(r.GetValue()) {
+		s.unread.add(o.id, r.GetValue(), o.interest, o.released.Load())
+	}
 	s.completeLocked(o, r.GetValue(), stored)
 	s.arguments.finishedLocked(r.GetSequence())
 	s.pending.removeIfComplete(r.GetSequence())

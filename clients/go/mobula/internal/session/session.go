@@ -53,6 +53,8 @@ type Config struct {
 	Opened func(*Session)
 	// Notice is called for each Notice, by the reading goroutine; nil drops them.
 	Notice func(*mobulav1.Notice)
+	// Unhandled is called with the warning of an error that nobody will read; nil drops them.
+	Unhandled func(lines []string)
 	// Driver is equal for the sessions that may adopt each other's objects. It is nil unless the driver reconnects.
 	Driver any
 	// Drain receives the steps of the node's drain, as far as it has room.
@@ -91,6 +93,7 @@ type Session struct {
 
 	poller    busypoll.Poller
 	releases  releases
+	unread    unreadErrors
 	adoptions adoptions
 	done      chan struct{} // closed when the reading goroutine has ended
 	closing   atomic.Bool
@@ -146,6 +149,7 @@ func Open(ctx context.Context, nc net.Conn, cfg Config) (*Session, error) {
 		return nil, err
 	}
 	s.releases.init(s)
+	s.unread.init(cfg.Unhandled)
 	s.store.init(s)
 	s.remote = newRemote(s)
 	if cfg.Opened != nil {
@@ -256,6 +260,7 @@ func (s *Session) Close(ctx context.Context, failure string) error {
 		return nil
 	}
 	s.releases.flush()
+	s.unread.close()
 	goodbye := &mobulav1.Goodbye{Reason: "closed by the client"}
 	if failure != "" {
 		goodbye.Error = &mobulav1.ErrorValue{
@@ -374,6 +379,8 @@ func routeNotice(s *Session, n *mobulav1.Notice) {
 		case s.config.Drain <- n.GetDrain():
 		default:
 		}
+	case n.GetKind() == mobulav1.Notice_KIND_WARNING && n.GetSource() != "":
+		s.unread.constructorFailed(n)
 	case s.config.Notice != nil:
 		s.config.Notice(n)
 	}

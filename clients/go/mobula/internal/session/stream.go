@@ -82,6 +82,7 @@ func (st *Stream) Next(ctx context.Context, b Blocker) (*Object, error) {
 func (st *Stream) Close() {
 	s := st.end.s
 	ended := st.end.Ready()
+	st.end.IgnoreError()
 	s.closeItems(st.items)
 	if !ended {
 		_ = s.Cancel(st.end, false, true) // it fails with the session, and the task ends with that

@@ -85,6 +85,9 @@ func (s *Session) Submit(ctx context.Context, sub *Submission, b Blocker) ([]Obj
 	f, _ := submits.Get().(*submitFrame)
 	defer submits.Put(f)
 	m := f.fill(sub)
+	for _, arg := range sub.Refs {
+		arg.Object.IgnoreError() // The task's result gets the error.
+	}
 	size := uint64(m.SizeVT() + laterFields)
 	s.mu.Lock()
 	if err := s.reserveLocked(ctx, size, b); err != nil {
@@ -205,6 +208,7 @@ func (s *Session) callSiteLocked(pc uintptr) (uint32, error) {
 
 // Cancel asks the node to end the task that makes the object.
 func (s *Session) Cancel(o *Object, force, recursive bool) error {
+	o.IgnoreError()
 	return s.tell(mobulav1.FrameKind_FRAME_KIND_CANCEL,
 		&mobulav1.Cancel{ObjectId: o.id[:], Force: force, Recursive: recursive})
 }

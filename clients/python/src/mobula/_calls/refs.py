@@ -70,6 +70,7 @@ class ObjectRef(Ref, Generic[T_co]):
         return f"ObjectRef({self._id.hex()})"
 
     def __reduce__(self) -> tuple[Any, ...]:
+        _note_sent(self)
         return _values.load_ref, (_values.collect_ref(self._id, self),)
 
     def __copy__(self) -> ObjectRef[T_co]:
@@ -180,6 +181,12 @@ class _Nobody:
 
 _NIL = b"\xff" * 20
 _NOBODY = _Nobody()
+
+
+def _note_sent(ref: ObjectRef[Any]) -> None:
+    """Leaves the error of a ref to those who receive the ref."""
+    if (failures := getattr(ref._session, "failures", None)) is not None:  # The nil ref has no session.
+        failures.sent(ref._id)
 
 
 def take(ref: ObjectRef[T]) -> T:
@@ -372,7 +379,10 @@ def install_ref_hooks(
     """
 
     def to(x: Any) -> tuple[bytes, str | None]:
-        return (x._id, None) if isinstance(x, ObjectRef) else to_wire(x)
+        if not isinstance(x, ObjectRef):
+            return to_wire(x)
+        _note_sent(x)
+        return x._id, None
 
     def of(object_id: bytes, class_name: str | None) -> object:
         return ObjectRef(bytes(object_id)) if class_name is None else from_wire(object_id, class_name)

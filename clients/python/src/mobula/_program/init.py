@@ -395,8 +395,7 @@ def _open(
             'Remove them, or start a separate node with address="local".'
         )
     printer = Printer()
-    quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
-    handlers = {"notice": printer.notice, "unhandled": None if quiet else printer.unhandled}
+    handlers = {"notice": printer.notice, "unhandled": printer.error_handler()}
     wanted = os.environ.get("MOBULA_RECONNECT") != "0" if reconnect is None else reconnect
     hello.reconnects = wanted and directory is not None and not submission.is_submitted()
     hello.may_move = hello.reconnects and len(addresses) > 1

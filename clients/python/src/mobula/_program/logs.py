@@ -146,6 +146,11 @@ class Printer:
         """Takes the encoded error of a call that the program never saw."""
         self._take(value)
 
+    def error_handler(self) -> Callable[[bytes], None] | None:
+        """Returns `unhandled`, or None if the environment turns those warnings off."""
+        quiet = "1" in (os.environ.get("MOBULA_IGNORE_UNHANDLED_ERRORS"), os.environ.get("RAY_IGNORE_UNHANDLED_ERRORS"))
+        return None if quiet else self.unhandled
+
     def _take(self, what: session_pb2.Notice | bytes) -> None:
         with self._lock:
             if self._closed:
@@ -197,9 +202,6 @@ class Printer:
 
         Of many errors within a short time, only the first few are shown.
         """
-        text = _text_of_unhandled(value)
-        if not text:
-            return []
         now = time.monotonic()
         if now - self._window > _WINDOW_S:
             self._window = now
@@ -207,7 +209,7 @@ class Printer:
         self._errors += 1
         if self._errors > _ERRORS_MAX:
             return []
-        out = [f"Unhandled error (suppress with 'MOBULA_IGNORE_UNHANDLED_ERRORS=1'): {text.rstrip()}"]
+        out = [f"Unhandled error (suppress with 'MOBULA_IGNORE_UNHANDLED_ERRORS=1'): {_text_of(value).rstrip()}"]
         if self._errors == _ERRORS_MAX:
             out.append(f"Further unhandled errors in the next {_WINDOW_S:g} seconds are not shown.")
         return out
@@ -256,23 +258,18 @@ def _is_json_object(line: str) -> bool:
     return True
 
 
-def _text_of_unhandled(value: bytes) -> str:
-    """Returns the text of an encoded error.
-
-    Returns nothing if the task is not at fault, as with an actor's death or a cancellation.
-    """
+def _text_of(value: bytes) -> str:
+    """Returns the text of an encoded error."""
     from mobula._gen import value_pb2 as pb
     from mobula._values import interactive_source
     from mobula._values.errors.read import text_of
 
     error = pb.ErrorValue.FromString(pb.Value.FromString(value).meta)
-    if error.kind not in (pb.ERROR_KIND_TASK_FAILED, pb.ERROR_KIND_WORKER_CRASHED):
-        return ""
-    return (
-        interactive_source.with_lines(error.stack)
-        if error.kind == pb.ERROR_KIND_TASK_FAILED and error.stack
-        else text_of(error)
-    )
+    if error.kind == pb.ERROR_KIND_TASK_FAILED and error.stack:
+        return interactive_source.with_lines(error.stack)
+    if error.cause.kind == pb.ERROR_KIND_TASK_FAILED and error.cause.stack:  # A constructor or an argument has raised.
+        return f"{error.message}\n{interactive_source.with_lines(error.cause.stack)}"
+    return text_of(error)
 
 
 def _line_to(err: bool, prefix: str, line: str, repeated: int = 0) -> tuple[TextIO, str]:

@@ -406,7 +406,9 @@ class Connection(Objects):
     def _on_notice(self, payload: bytes) -> None:
         notice = session_pb2.Notice.FromString(payload)
         self.drain = max(self.drain, notice.drain)
-        if not notice.alias:  # A handle never has an alias, because the creation of a named actor looks the name up.
+        if notice.kind == notice.KIND_WARNING and notice.source:
+            self.failures.note_constructor(notice)
+        elif not notice.alias:  # A handle never has an alias, because the creation of a named actor looks the name up.
             self._notices.append(notice)
 
     def _on_credit(self, payload: bytes) -> None:

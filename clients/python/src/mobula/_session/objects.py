@@ -63,7 +63,7 @@ class Objects(Core):
         self._overflow: deque[tuple[bytes, int]] = deque()
         self._overflow_bytes = 0
         self._unseen = {}
-        self.failures = Failures(self, self._values, self._unseen, unhandled)
+        self.failures = Failures(self, self._values, self._unseen, self._callbacks, unhandled)
         self._failure_watches: set[FailureWatch] = set()  # of the gets of lists that wait
         self._consumed = 0
         self._granted = RESULT_WINDOW

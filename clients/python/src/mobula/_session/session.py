@@ -349,7 +349,7 @@ class Session(Connection):
             value = self._values.get(object_id)
         if value:
             if self._unseen:
-                self.failures.handled((object_id,))
+                self.failures.handled((object_id,), is_read=True)
             try:
                 return self.payloads.open(object_id, value)  # type: ignore[arg-type]
             except Moved:
@@ -422,7 +422,7 @@ class Session(Connection):
                 stored = self.get((oid,), timeout, release_cpu=release_cpu)[0]
             got.append(stored)
             if stored.format == FORMAT_ERROR:
-                self.failures.handled(ids)
+                self.failures.handled(ids, is_read=True)
                 break
         self.forget_unheld(ids)
         return got
