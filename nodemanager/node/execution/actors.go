@@ -307,6 +307,7 @@ func (at *ActorTable) OnDead(a *kernel.Actor, death *mobulav1.ErrorValue) {
 			a.DeathError(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED))))
 	}
 	at.reportDeath(a, death)
+	reportFailedConstructor(at.Loop, a, death)
 	at.dropCheckpoint(&a.Checkpoint.Next)
 	at.DropSpec(a)
 	if a.Unreachable() {

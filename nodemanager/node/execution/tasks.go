@@ -358,6 +358,7 @@ func (ts *TaskTable) finishWith(t *kernel.Task, last *lifecycle.Executor, ran in
 	ts.templates.Release(t.Template)
 	ts.jobs.ResumeCredit(t.Template.Job)
 	if a := t.Target(); a != nil && t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
+		a.DeathDelivered = a.DeathDelivered || a.State() == lifecycle.Dead && t.From != a.Job.Driver
 		ts.Dir.Drop(a.Handle) // The call held the actor.
 	}
 }

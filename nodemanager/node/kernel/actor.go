@@ -31,6 +31,7 @@ type Actor struct {
 	AwaitingPull []PendingRun // calls whose arguments are being pulled, and the calls behind them
 
 	DeathRecordedByPeer bool // another node reports the actor's death to the control plane
+	DeathDelivered      bool // a call of a process other than the driver has failed with the actor's death
 	Retained            bool // the node holds Handle, because the actor is detached
 	Killed              bool // a client has killed the actor
 	Persisted           bool // the actor is restorable, and its spec was offered to the control plane
