@@ -102,6 +102,18 @@ llm-test: python ## Start frameworks for language models on two nodes with decla
 oracles-test: python $(RAY_NEEDS) ## Compare random programs with real Ray. SEED=N repeats a run.
 	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) $(PYTHON_PATHS)
 
+.PHONY: ray-scan
+ray-scan: python .venv-libraries/built .venv-bench/built ## Download the packages in tools/rayscan/packages.txt, and check the names of Ray that they use.
+	@rm -rf .bin/rayscan
+	@.venv/bin/python -m pip download --quiet --no-deps --only-binary :all: --python-version 3.12 --ignore-requires-python \
+	  --dest .bin/rayscan --requirement tools/rayscan/packages.txt
+	@cd tools/rayscan && $(WITH_BINARY) ../../.venv-libraries/bin/python -m rayscan ../../.bin/rayscan \
+	  --ray-python "$(CURDIR)/.venv-bench/bin/python"
+
+.PHONY: ray-scan-test
+ray-scan-test: python .venv-libraries/built ## Test the scanner, and check the names that it has stored.
+	@cd tools/rayscan && $(WITH_BINARY) ../../.venv-libraries/bin/python $(PYTEST) -p no:asyncio
+
 .PHONY: ray-clients-test
 ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
 	@$(call pytest-in,.venv,MOBULA_RAY_PYTHON=$(PYTHON_WITH_RAY)) $(PYTHON_PATHS)

@@ -23,7 +23,7 @@ sizes: ## Print the largest Go packages, files, functions and types.
 
 # Python that is no part of the package: programs, tools and tests, whose functions need no docstrings.
 PYTHON_OUTSIDE := clients/python-ray deploy tests/chart tests/compat examples tests/bench tests/languages \
-  tools/api tools/coverage tools/docs tools/release tools/stages tools/workflows services/dashboard/web/test/programs
+  tools/api tools/coverage tools/docs tools/rayscan tools/release tools/stages tools/workflows services/dashboard/web/test/programs
 
 # TypeScript and JavaScript outside the two packages, which have configurations of their own. Stubs are left out.
 SCRIPTS_OUTSIDE = $(shell find examples tests/languages tools/api nodemanager services/tunereport \
@@ -46,6 +46,7 @@ python-lint: python ## Check the style and types of the Python client.
 	@.venv/bin/ruff check --config clients/python/pyproject.toml --ignore D1 $(PYTHON_OUTSIDE)
 	@.venv/bin/ruff format --check --config clients/python/pyproject.toml $(PYTHON_OUTSIDE)
 	@cd tools/api && ../../.venv/bin/mypy --strict check.py
+	@cd tools/rayscan && ../../.venv/bin/mypy --strict rayscan
 	@cd tools/release && ../../.venv/bin/mypy --strict .
 	@cd tools/stages && ../../.venv/bin/mypy --strict run.py stress.py
 	@cd tools/coverage && ../../.venv/bin/mypy --strict report.py

@@ -1,0 +1,1 @@
+"""Finds the names of Ray that packages use, and checks each on Mobula."""
