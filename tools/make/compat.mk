@@ -31,6 +31,15 @@ node-test-%: python typescript go-actors ## Run the quick tests of the TypeScrip
 	@export PATH="$(CURDIR)/.bin/node-$*/bin:$$PATH"; echo "==> node --test: $$(node --version)"; \
 	$(NODE_TEST) $(NODE_OFFLINE) npm --prefix clients/typescript run --silent test
 
+# go.mod names the oldest version of Go that Mobula supports. Go downloads this one as a module.
+NEWEST_GO := go1.27.5
+
+.PHONY: newest-go-test
+newest-go-test: $(GO_TEST_NEEDS) ## Run the quick tests of the Go client, and 200 seeds of the simulator, with the newest Go.
+	@export GOTOOLCHAIN=$(NEWEST_GO); echo "==> go test: $$(go version)"; $(GO_TEST) ./clients/go/... ./tests/simulator/seeded/...
+	@GOTOOLCHAIN=$(NEWEST_GO) $(MAKE) simulator-build
+	@cd tests/simulator && ../../$(SIMULATOR) -test.run '^(TestSeeds|TestASeedReplaysExactly)$$' -seeds 200
+
 .PHONY: macos-check
 macos-check: python ## Vet the Go code, and check the types of the Python client, as they are on macOS.
 	@GOOS=darwin GOARCH=arm64 $(FAST_GO) go vet ./...

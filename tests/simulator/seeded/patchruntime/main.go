@@ -32,7 +32,6 @@ var edits = []edit{
 	// in one.
 	{"internal/runtime/maps/map.go", "typ.Hasher(", "simulationHash(typ, "},
 	{"internal/runtime/maps/runtime.go", "typ.Hasher(", "simulationHash(typ, "},
-	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "simulationHash(typ, "},
 	{"internal/runtime/maps/table.go", "typ.Hasher(", "simulationHash(typ, "},
 	{
 		"math/rand/v2/rand.go", "//go:linkname runtime_rand runtime.rand\n",
@@ -62,6 +61,16 @@ var edits = []edit{
 	after("runtime/stack.go", "func gcComputeStartingStackSize() {\n", "if simulationPatched { return }"),
 }
 
+// alternatives has the edits that differ between the versions of Go. Of each list, the first edit that fits applies.
+var alternatives = [][]edit{{
+	// Maps whose keys are single pointers have their own functions. Since Go 1.27, those compute the hash themselves.
+	{
+		"internal/runtime/maps/runtime_fast64.go", "if memHashAESImplemented && UseAeshash {\n",
+		"if simulationIgnoresKey(typ, m.seed) { hash = m.seed } else if memHashAESImplemented && UseAeshash {\n",
+	},
+	{"internal/runtime/maps/runtime_fast64.go", "typ.Hasher(", "simulationHash(typ, "},
+}}
+
 // mapMark is the upper half of the seed of every map that a simulation has created.
 const mapMark = "0x51f0a7ed"
 
@@ -74,8 +83,12 @@ import (
 	"unsafe"
 )
 
+func simulationIgnoresKey(typ *abi.MapType, seed uintptr) bool {
+	return seed>>32 == ` + mapMark + ` && typ.Key.Pointers() && typ.Key.Kind() != abi.String
+}
+
 func simulationHash(typ *abi.MapType, key unsafe.Pointer, seed uintptr) uintptr {
-	if seed>>32 == ` + mapMark + ` && typ.Key.Pointers() && typ.Key.Kind() != abi.String {
+	if simulationIgnoresKey(typ, seed) {
 		return seed
 	}
 	return typ.Hasher(key, seed)
@@ -162,19 +175,33 @@ func patch(source string) (map[string]string, error) {
 		"runtime/simulation.go": addedToRuntime, "internal/runtime/maps/simulation.go": addedToMaps,
 	}
 	for _, e := range edits {
+		if err := applyFirst(source, files, e); err != nil {
+			return nil, err
+		}
+	}
+	for _, choices := range alternatives {
+		if err := applyFirst(source, files, choices...); err != nil {
+			return nil, err
+		}
+	}
+	return files, nil
+}
+
+// applyFirst applies the first of some edits whose text exists. It adds a file that it has read to files.
+func applyFirst(source string, files map[string]string, choices ...edit) error {
+	for _, e := range choices {
 		if _, read := files[e.file]; !read {
 			text, err := os.ReadFile(filepath.Join(source, e.file))
 			if err != nil {
-				return nil, err
+				return err
 			}
 			files[e.file] = string(text)
 		}
-		if !strings.Contains(files[e.file], e.old) {
-			return nil, fmt.Errorf(
-				"%s of this Go version lacks %q: adapt the edit in tests/simulator/seeded/patchruntime", e.file, e.old,
-			)
+		if strings.Contains(files[e.file], e.old) {
+			files[e.file] = strings.ReplaceAll(files[e.file], e.old, e.replacement)
+			return nil
 		}
-		files[e.file] = strings.ReplaceAll(files[e.file], e.old, e.replacement)
 	}
-	return files, nil
+	return fmt.Errorf("%s of this Go version lacks %q: adapt the edit in tests/simulator/seeded/patchruntime",
+		choices[0].file, choices[0].old)
 }
