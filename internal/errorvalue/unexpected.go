@@ -13,7 +13,7 @@ func Origin(e *mobulav1.ErrorValue) *mobulav1.ErrorValue {
 // IsUnexpected reports whether an error is worth a warning if nobody reads it. It is not if a program has asked for it,
 // for example with a cancellation or a kill. The Python and TypeScript clients repeat this rule.
 func IsUnexpected(e *mobulav1.ErrorValue) bool {
-	switch e.GetKind() { //nolint:exhaustive // Every other kind is a failure.
+	switch e.GetKind() {
 	case mobulav1.ErrorKind_ERROR_KIND_CANCELLED, mobulav1.ErrorKind_ERROR_KIND_DEADLINE_EXCEEDED,
 		mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED, mobulav1.ErrorKind_ERROR_KIND_PLACEMENT_GROUP_REMOVED,
 		mobulav1.ErrorKind_ERROR_KIND_ALREADY_EXISTS:

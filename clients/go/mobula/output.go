@@ -75,7 +75,8 @@ func (p *printer) warn(lines []string) {
 
 // warnInWorker writes a warning to the standard error of a worker, which the node passes on to the driver.
 func warnInWorker(lines []string) {
-	_, _ = io.WriteString(os.Stderr, wire.NoticeText(&mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: lines}))
+	warning := &mobulav1.Notice{Kind: mobulav1.Notice_KIND_WARNING, Lines: lines}
+	_, _ = io.WriteString(os.Stderr, wire.NoticeText(warning))
 }
 
 // run writes until the session is done. It calls written with the number of each notice of output that it has written.
