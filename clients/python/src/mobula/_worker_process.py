@@ -32,9 +32,11 @@ def set_up_imports() -> None:
     """
     import_path.apply()
     if os.environ.get("MOBULA_RAY", "") not in ("", "0"):  # the driver runs a program that was written for Ray
+        from mobula._runtime_env import supply
         from mobula.ray import _hook
 
         _hook.install()
+        supply.offer()
     if "MOBULA_RUNTIME_ENV" in os.environ:
         from mobula._runtime_env.worker import extend_path
 
@@ -118,6 +120,7 @@ def _set_up_debugging() -> None:
 def main(role: takeover.Role) -> NoReturn:
     """Runs the worker for a role: opens the session, runs tasks until the node sends Exit, and exits the process."""
     from mobula._gen import session_pb2
+    from mobula._program.logs import Printer
     from mobula._session.opening import connect
     from mobula._session.session import Session
     from mobula._session.shared_types import SessionLost
@@ -144,7 +147,7 @@ def main(role: takeover.Role) -> NoReturn:
             uses_permits=True,
             reports_starts=True,
         )
-        s = Session(connection, hello)
+        s = Session(connection, hello, unhandled=Printer().error_handler())
         if role.socket:
             role.ready()
     except BaseException as e:  # the takeover failed, so there is nothing to run
