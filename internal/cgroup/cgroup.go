@@ -146,7 +146,7 @@ func locate(cfg Config) (layout, error) {
 		return l, err
 	}
 	l = l.besideOtherNode()
-	// Before version 252, systemd gives users only the controller memory. A group that the user has named must have both.
+	// Before version 252, systemd gives users no controller cpu. A group that the user has named must have it.
 	if cfg.Path == "" && !slices.Contains(words(filepath.Dir(l.Memory), "cgroup.controllers"), "cpu") {
 		l.CPU = ""
 	}
