@@ -41,6 +41,11 @@ func (c eventPort) onRequest(s *kernel.Session, q *mobulav1.Query, r *mobulav1.R
 			r.Error = refusal
 			c.Kernel.Queries.Reply(s, r)
 		})
+	case *mobulav1.PeerRequest_CommitResults:
+		r.Error = c.Forwarding.Arbiter.OnCommit(s.Link, k.CommitResults)
+		return true
+	case *mobulav1.PeerRequest_SupersedeTask:
+		c.Forwarding.Committer.OnSuperseded(s, k.SupersedeTask)
 	case *mobulav1.PeerRequest_KeepActorSpec:
 		if aid, err := id.FromBytes[id.Actor](k.KeepActorSpec); err == nil && c.Forwarding.Specs.OnKeep(s.Link, aid) {
 			r.Peer = &mobulav1.PeerAnswer{ActorId: aid[:]}

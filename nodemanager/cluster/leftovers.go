@@ -29,5 +29,6 @@ func Leftovers(c *Components) []string {
 	add(c.Recovery.Renewer.Leftovers(), "renewals")
 	add(c.Forwarding.Router.Leftovers(), "routes")
 	add(c.Forwarding.Specs.Leftovers(), "kept specs")
+	add(c.Forwarding.Committer.Leftovers(), "results that wait for their owner")
 	return left
 }

@@ -112,9 +112,11 @@ func (c eventPort) ExecutorEffect(l *kernel.Link, e lifecycle.Effect) (handled b
 func (c eventPort) LifecycleEffect(e lifecycle.Effect) {
 	switch e.Kind {
 	case lifecycle.Retry:
-		if t := kernel.TaskBehind(e.Task); c.Remote.Lineage.HasAny(t.Template.Job) {
+		t := kernel.TaskBehind(e.Task)
+		if c.Remote.Lineage.HasAny(t.Template.Job) {
 			c.Remote.Lineage.OnRetry(t)
 		}
+		c.Forwarding.Arbiter.OnRetry(t)
 	case lifecycle.AnnounceRetry:
 		c.Forwarding.Retries.Announce(kernel.TaskBehind(e.Task))
 	case lifecycle.ActorStarted:

@@ -18,7 +18,9 @@ func (c taskPort) AdoptResult(t *kernel.Task, index uint32, o *ownership.Object)
 	return c.Remote.Table.AdoptResult(t, index, o)
 }
 
-func (c taskPort) Forward(t *kernel.Task) bool { return c.Forwarding.Spillback.ForwardByStrategy(t) }
+func (c taskPort) Forward(t *kernel.Task) bool {
+	return c.Forwarding.Speculator.OnScheduled(t) || c.Forwarding.Spillback.ForwardByStrategy(t)
+}
 
 func (c taskPort) ForwardReady(t *kernel.Task) bool {
 	return c.Forwarding.Spillback.ForwardByPreference(t)
@@ -34,15 +36,31 @@ func (c taskPort) ReturnResult(t *kernel.Task, o *ownership.Object, failure []by
 	return c.Remote.Table.ReturnResult(t, o, failure)
 }
 
-func (c taskPort) Finished(t *kernel.Task, failure []byte) {
-	if failure != nil {
-		c.Forwarding.Reconstruction.TaskFailed(t, failure)
-	}
-	c.Forwarding.Reconstruction.TaskFinished(t)
-	c.Remote.Lineage.TaskFinished(t)
+func (c taskPort) Finished(t *kernel.Task, failure []byte, ran int64) {
 	if t.ForwardedHere() {
 		forward.CountFinished(t)
 	}
+	switch {
+	case t.Resultless():
+		return
+	case failure != nil:
+		c.Forwarding.Reconstruction.TaskFailed(t, failure)
+	default:
+		c.Forwarding.Arbiter.OnFinished(t, ran)
+	}
+	c.Forwarding.Reconstruction.TaskFinished(t)
+	c.Remote.Lineage.TaskFinished(t)
+}
+
+func (c taskPort) AttemptWon(t *kernel.Task) { c.Forwarding.Arbiter.Keep(t) }
+
+func (c taskPort) AttemptFailed(t *kernel.Task, e *mobulav1.ErrorValue) {
+	c.Forwarding.Committer.Discard(t)
+	c.Forwarding.Arbiter.OnFailed(t, e)
+}
+
+func (c taskPort) Commit(t *kernel.Task, values []*ownership.Value, finish func()) {
+	c.Forwarding.Committer.Commit(t, values, finish)
 }
 
 func (c taskPort) CountedInRecord(t *kernel.Task) bool { return remoteobjects.CountedInRecord(t) }

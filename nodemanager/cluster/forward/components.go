@@ -26,6 +26,9 @@ type Components struct {
 	GroupPlanner   *GroupPlanner
 	GroupDirectory *GroupDirectory
 	Retries        *TaskRetries
+	Speculator     *Speculator
+	Arbiter        *Arbiter
+	Committer      *ResultCommitter
 }
 
 // New creates the components.
@@ -61,12 +64,14 @@ func New(
 		actors: x.Actors, peers: p.Links, remote: r.Table, lineage: r.Lineage, router: c.Router, specs: c.Specs,
 		copies: r.Copies,
 	}
+	c.Arbiter = &Arbiter{Shared: k.Shared, tasks: x.Tasks, activity: ob.Activity}
+	rooms := &roomFinder{Shared: k.Shared, peers: p.Links, remote: r.Table, nodes: c.Nodes}
+	declines := &decliner{Shared: k.Shared, tasks: x.Tasks, actors: x.Actors}
 	c.Spillback = &Spillback{
 		Shared: k.Shared, tracing: ob.Tracing, aliases: r.Aliases, jobs: k.Jobs, objects: o.Table,
 		templates: x.Templates, tasks: x.Tasks, streams: x.Streams, peers: p.Links, remote: r.Table,
-		remoteActors: c.RemoteActors, nodes: c.Nodes,
-		rooms:    &roomFinder{Shared: k.Shared, peers: p.Links, remote: r.Table, nodes: c.Nodes},
-		decliner: &decliner{Shared: k.Shared, tasks: x.Tasks, actors: x.Actors},
+		remoteActors: c.RemoteActors, nodes: c.Nodes, arbiter: c.Arbiter,
+		rooms: rooms, decliner: declines,
 	}
 	c.Spillback.silence = &silenceChecker{Shared: k.Shared, peers: p.Links, sendBacklog: c.Spillback.sendBacklog}
 	yielder := &groupYielder{
@@ -82,5 +87,13 @@ func New(
 		records: make(map[[16]byte]*mobulav1.GroupRecord), nodeLabels: make(map[id.Node]map[string]string),
 	}
 	c.Retries = &TaskRetries{Shared: k.Shared, tasks: x.Tasks, peers: p.Links, lineage: r.Lineage}
+	c.Speculator = &Speculator{
+		Shared: k.Shared, running: k.Running, tasks: x.Tasks, peers: p.Links, spillback: c.Spillback,
+		rooms: rooms, decliner: declines, arbiter: c.Arbiter, watched: make(map[*kernel.Job]bool),
+	}
+	c.Committer = &ResultCommitter{
+		Shared: k.Shared, objects: o.Table, tasks: x.Tasks, peers: p.Links, remote: r.Table,
+		waiting: make(map[*kernel.Task]*unpublished),
+	}
 	return c
 }

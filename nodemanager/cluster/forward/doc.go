@@ -5,7 +5,8 @@
 // placement group, and [GroupDirectory] follows the records of groups. [Reconstructor] submits a task again when its
 // result is lost, and [SpecKeeper] keeps the specs of the actors that it may need. [RemoteActors] reports the restarts
 // and deaths of actors to their owners, [KillRecords] records final kills, and [Resolver] gets the handle of a named
-// actor from a peer.
+// actor from a peer. [Speculator] starts an extra attempt of a task whose node is silent or slow, [Arbiter] chooses
+// between the two attempts, and [ResultCommitter] keeps the results of an attempt from its readers until then.
 //
 // # Invariants
 //

@@ -9,6 +9,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/pure/speculation"
 )
 
 // forwarding is the state of spillback on one link, in both directions.
@@ -24,6 +25,7 @@ type forwarding struct {
 	hint         uint32           // how many tasks of that template the peer had room for at the time
 	heardAt      int64            // when the latest result, capacity report or answer to a check has arrived
 	silence      silence
+	liveness     speculation.Peer
 	roundTrip    scheduler.RoundTrip // measured with the requests for capacity reports
 
 	// For the id of each unfinished stream, the sequence number under which it was last forwarded.
@@ -57,7 +59,12 @@ type forwardedTask struct {
 
 	stream bool
 	ahead  bool // the task was sent to wait behind others, and nothing has shown that it has started
+
+	committed bool // the peer may give the task's results to its readers, so no other attempt may start
 }
+
+// commit notes that no other attempt of the task may start.
+func (e *forwardedTask) commit() { e.committed = true }
 
 // selectFor notes that the peer was selected for a template, and for how many tasks it has room according to the
 // control plane.
@@ -119,7 +126,7 @@ func (fw *forwarding) addForwarded(t *kernel.Task, now int64) {
 	t.BeginRun(fw.sequence)
 	fw.forwarded[t.Run] = &forwardedTask{
 		id: t.ID(), task: t, left: int(t.Template.Returns), sent: now, stream: t.Stream() != nil,
-		ahead: fw.isAhead(t),
+		ahead: fw.isAhead(t), committed: !mayRunTwice(t),
 	}
 	if t.Stream() != nil {
 		fw.latestStreams[t.ID()] = t.Run

@@ -122,23 +122,28 @@ func (rf *roomFinder) plainPeer(t *kernel.Template, since int64) (_ *kernel.Link
 	return nil, unknown
 }
 
-// hasIdlePeer reports whether a peer other than busy would start a task of a template at once. It asks the peers that
-// would not for new reports, because a peer does not report that other work has left it.
+// hasIdlePeer reports whether a peer other than busy would start a task of a template at once.
 func (rf *roomFinder) hasIdlePeer(t *kernel.Template, busy *kernel.Link) bool {
+	return rf.idlePeer(t, func(l *kernel.Link) bool { return l != busy }) != nil
+}
+
+// idlePeer returns a suitable peer that would start a task of a template at once, or nil. It asks the peers that would
+// not for new reports, because a peer does not report that other work has left it.
+func (rf *roomFinder) idlePeer(t *kernel.Template, suitable func(*kernel.Link) bool) *kernel.Link {
 	for _, l := range t.Job.Links {
-		if l == busy {
+		if !suitable(l) {
 			continue
 		}
 		room := rf.roomAt(l, t)
 		switch p := forwardingOf(l).capacity[t]; {
 		case room.Idle > 0:
-			return true
+			return l
 		case room.Free > 0 && rf.Loop.Now() >= p.next: // Without room, roomAt has asked.
 			rf.requestReport(l, t)
 			p.pauseUntil(rf.Loop.Now() + requestPause(t.Job))
 		}
 	}
-	return false
+	return nil
 }
 
 // templateNumber returns the number under which the peer of a link knows a template. It first sends the template if

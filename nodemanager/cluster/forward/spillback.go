@@ -13,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/pure/speculation"
 )
 
 // Spillback forwards tasks to peers when they would wait on this node, cannot run here, or are better run elsewhere.
@@ -46,6 +47,7 @@ type Spillback struct {
 	rooms        *roomFinder
 	decliner     *decliner
 	silence      *silenceChecker
+	arbiter      *Arbiter
 
 	// Scratch messages are reused, so that frequent frames need no allocation.
 	scratchSubmit mobulav1.Submit
@@ -56,6 +58,7 @@ type Spillback struct {
 type jobSpillback struct {
 	selection nodeSelection
 	spread    spreadState
+	kinds     map[uint64]*speculation.Kind // by a digest of the template
 }
 
 // spillbackOf returns the state of spillback for a job.
@@ -67,6 +70,7 @@ type peerSearch struct {
 	preference preference
 	outage     targetOutage
 	refusals   refusalExpiry
+	kind       *speculation.Kind // nil until kindOf is called
 
 	spreadTurn     int   // the node that got the last task
 	nextIdleSearch int64 // the earliest time at which overdue tasks cause another search for an idle node
@@ -190,6 +194,10 @@ func (sb *Spillback) forwardNext(t *kernel.Template) {
 // connection is lost and the link has not ended yet, because a task that was never sent keeps its retries.
 func (sb *Spillback) Forward(l *kernel.Link, t *kernel.Task) {
 	fw := forwardingOf(l)
+	if other := t.OtherAttempt(); other != nil && other.ForwardedTo() == l {
+		sb.arbiter.Keep(other) // The attempt was queued again, and the peer has the same object ids already.
+		return
+	}
 	if len(fw.backlog) > 0 || fw.silence.holdsBacklog || !peers.MaySubmit(l) {
 		fw.addToBacklog(t)
 		return
@@ -202,6 +210,7 @@ func (sb *Spillback) Forward(l *kernel.Link, t *kernel.Task) {
 	fw.addForwarded(t, sb.Loop.Now())
 	m.Sequence, m.Template, m.CallSite, m.Parent = fw.sequence, sb.rooms.templateNumber(l, t.Template), 0, 0
 	m.OutlivesDriver, m.Attempts = !t.StopsWithDriver(), nil
+	describeAttempt(t, m)
 	if t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		t.Target().NoteAway(l.Node)
 		m.Incarnation, m.Spared = t.Actor().Incarnation(), t.Actor().UncountedRestarts()

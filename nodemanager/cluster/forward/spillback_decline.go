@@ -43,7 +43,11 @@ func (sb *Spillback) onDeclined(l *kernel.Link, t *kernel.Task, e *mobulav1.Erro
 			t.Template.Name, "reason", e.GetMessage())
 		sb.expireRefusalsLater(t.Template)
 	}
-	sb.Lifecycle.Declined(&t.Task, sb.Loop.Now())
+	if t.OtherAttempt() != nil {
+		sb.arbiter.onDeclined(t)
+	} else {
+		sb.Lifecycle.Declined(&t.Task, sb.Loop.Now())
+	}
 	sb.Loop.ApplyLifecycleEffects()
 }
 

@@ -34,7 +34,7 @@ func (sb *Spillback) OnResult(s *kernel.Session, m *mobulav1.Result) error {
 		sb.discardResult(l, e, m)
 		return nil
 	}
-	o := t.Result(m.GetIndex())
+	o := t.WithResults().Result(m.GetIndex())
 	if a := t.Target(); a != nil && a.IsRestartTask(&t.Task) {
 		o = a.Handle
 	}
@@ -58,6 +58,7 @@ func (sb *Spillback) OnResult(s *kernel.Session, m *mobulav1.Result) error {
 		}
 		return nil
 	}
+	sb.arbiter.Keep(t)
 	if handle := t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR; handle || o.Value() == nil {
 		sb.remote.TrackResult(l, o, v, handle)
 		sb.objects.Resolve(o, v)

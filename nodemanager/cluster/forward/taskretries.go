@@ -55,11 +55,8 @@ func (tr *TaskRetries) count(t *kernel.Task, then func(refusal *mobulav1.ErrorVa
 // later event. Without an answer, the owner may retry the task itself, so the retry is refused unless that peer is
 // known to be gone.
 func (tr *TaskRetries) askOwner(t *kernel.Task, then func(refusal *mobulav1.ErrorValue)) {
-	l, m, spec := t.From.Link, tr.Lifecycle.Routing().Attempts(&t.Task), new(mobulav1.Submit)
-	if err := spec.UnmarshalVTUnsafe(t.Raw); err != nil {
-		panic("invariant: decode a spec that was decoded before: " + err.Error())
-	}
-	m.Sequence = spec.GetSequence()
+	l, m := t.From.Link, tr.Lifecycle.Routing().Attempts(&t.Task)
+	m.Sequence = sequenceOf(t)
 	tr.Loop.GoBackground(func() {
 		announcement := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_AnnounceRetry{AnnounceRetry: m}}
 		reply, err := tr.peers.Ask(tr.Ctx, l, kernel.PeerQuery(announcement))

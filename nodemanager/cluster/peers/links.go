@@ -204,6 +204,8 @@ func (ls *Links) DescribeJob(j *kernel.Job) *mobulav1.Hello {
 		Address:         ls.Config.NetworkAddress,
 		SendsExecutable: j.Code.Executable != nil || j.Code.Path != "" || j.Code.Absent != nil,
 		Priority:        j.Budget.Priority,
+
+		SpeculativeAttempts: j.Budget.SpeculativeAttempts,
 	}
 	for name, fingerprint := range j.Code.Functions {
 		h.Functions = append(h.Functions, &mobulav1.FunctionInfo{Name: name, Fingerprint: fingerprint})

@@ -102,6 +102,13 @@ func (ls *Links) Call(ctx context.Context, l *kernel.Link, m *mobulav1.PeerReque
 func (ls *Links) Answers(l *kernel.Link, within time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ls.Ctx, within)
 	defer cancel()
+	return ls.answers(ctx, l)
+}
+
+// AwaitAnswer asks the same question, and returns when the peer has answered or the link has closed.
+func (ls *Links) AwaitAnswer(l *kernel.Link) { ls.answers(ls.Ctx, l) }
+
+func (ls *Links) answers(ctx context.Context, l *kernel.Link) bool {
 	_, err := ls.Ask(ctx, l, &mobulav1.Query{Kind: &mobulav1.Query_LocateActor{LocateActor: make([]byte, id.TaskSize)}})
 	return err == nil
 }

@@ -106,7 +106,7 @@ func (hr *HoldRenewer) OnLostNamed(l *kernel.Link, o *ownership.Object, owner pe
 func (hr *HoldRenewer) AskOwnerInstead(l *kernel.Link, t *kernel.Task, o *ownership.Object, failure []byte) bool {
 	x, lent := hr.byObject[o], hr.lenders.Entry(o)
 	cause := errorvalue.Decode(failure)
-	interrupted := t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED ||
+	interrupted := t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED || t.MustCommit() ||
 		t.Stopped() != nil && cause.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST
 	if !interrupted || !hr.mayOutlast(o) || x == nil && lent.Link == nil && !hr.outlivesCaller(l, t, o) {
 		return false

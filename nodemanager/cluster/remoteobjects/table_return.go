@@ -49,15 +49,16 @@ type resultReturner struct {
 	scratchSubmit mobulav1.Submit // is reused, so that a returned task needs no allocation for its spec
 }
 
-// returnFunctionResult is ReturnResult for a function. The result is borrowed if AdoptResult has adopted it, or if the
-// task was declined and something on this node holds the result.
+// returnFunctionResult is ReturnResult for a function. The result is borrowed if AdoptResult has adopted it, or if
+// something on this node holds it and the task was declined or may have another attempt.
 func (rr *resultReturner) returnFunctionResult(
 	l *kernel.Link,
 	t *kernel.Task,
 	o *ownership.Object,
 	failure []byte,
 ) bool {
-	borrow := t.HasAdopted(o) || !kernel.HeldOnlyBy(t.From, o) && kernel.Declines(errorvalue.Decode(failure))
+	borrow := t.HasAdopted(o) ||
+		!kernel.HeldOnlyBy(t.From, o) && (t.MustCommit() || kernel.Declines(errorvalue.Decode(failure)))
 	if !borrow {
 		return false
 	}

@@ -222,7 +222,7 @@ func (dp *Dispatcher) sendExecute(t *kernel.Task, w *kernel.Worker, lane uint32,
 		Tracestate:  m.GetTracestate(),
 		Baggage:     m.GetBaggage(),
 		Keywords:    m.GetKeywords(),
-		MayRunAgain: t.Template.Retries != 0,
+		MayRunAgain: t.Template.Retries != 0 && !t.IsExtraAttempt(), // Two attempts must not share child ids.
 		QueuedNs:    max(1, dp.Loop.Now()-t.Ready),
 		Gpus:        gpus,
 		Resources:   t.Template.Assigned,

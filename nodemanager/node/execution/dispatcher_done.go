@@ -123,6 +123,11 @@ func (dp *Dispatcher) succeeded(
 		return &wire.ProtocolError{Reason: "the result of a constructor has refs"}
 	}
 	dp.workers.Preload(w.Job)
+	if t.Extra != nil {
+		if resolve, err := dp.settleAttempt(t, w, m.GetRunNs(), results[:len(m.Results)]); !resolve {
+			return err
+		}
+	}
 	i := 0
 	for o := range t.Results {
 		if err := dp.objects.ResolveParsed(w.Session, o, &results[i]); err != nil {

@@ -82,6 +82,9 @@ func (ts *TaskTable) OnSubmit(s *kernel.Session, t *kernel.Task, m *mobulav1.Sub
 	} else if knowsWhatOutlivesDriver(s) {
 		t.OutlivesDriver = m.GetOutlivesDriver()
 	}
+	if m.GetMustCommit() && s.Link != nil && tmpl.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION {
+		t.NoteForwardedAttempt(m)
+	}
 	if tmpl.Options.GetStreaming() {
 		t.Extend().Stream = &lifecycle.Stream{Sequence: m.GetSequence(), Reader: s.Caller()}
 		if hasNoReader(t) {
@@ -338,7 +341,7 @@ func (ts *TaskTable) Finish(t *kernel.Task, last *lifecycle.Executor, ran int64)
 func (ts *TaskTable) finishWith(t *kernel.Task, last *lifecycle.Executor, ran int64, failure []byte) {
 	ts.history.Add(t, last, ran)
 	ts.activity.OnFinished(t)
-	ts.Cluster.Tasks.Finished(t, failure)
+	ts.Cluster.Tasks.Finished(t, failure, ran)
 	t.StopTimer()
 	if len(ts.paused) > 0 {
 		ts.endPause(t)
@@ -385,10 +388,16 @@ func (ts *TaskTable) expire(t *kernel.Task) {
 // OnFailed resolves all results of a failed task to its error, and finishes the task.
 func (ts *TaskTable) OnFailed(t *kernel.Task, e lifecycle.Effect) {
 	why := e.Error
+	if t.OtherAttempt() != nil || t.MustCommit() {
+		ts.Cluster.Tasks.AttemptFailed(t, why)
+	}
 	if why == nil {
 		why = argFailedError(t)
 	}
 	encoded := ts.encodeError(t, withMissingDirectory(t, withUsedRetries(t, why)))
+	if t.MustCommit() && ts.commitsFailure(t, e, why, encoded) {
+		return
+	}
 	for o := range t.Results {
 		if !ts.Cluster.Tasks.ReturnResult(t, o, encoded) {
 			ts.objects.Resolve(o, failedValueWithParts(ts.Dir, t, why, encoded))

@@ -36,8 +36,16 @@ func (ts *TaskTable) OnCancel(s *kernel.Session, m *mobulav1.Cancel) error {
 }
 
 // Cancel cancels a task. If recursive is set, it also cancels the tasks that the task has submitted. predicate follows
-// the function's name in the error.
+// the function's name in the error. An attempt that runs beside the task is cancelled too.
 func (ts *TaskTable) Cancel(t *kernel.Task, force, recursive bool, predicate string) {
+	other := t.OtherAttempt()
+	if ts.cancelAttempt(t, force, recursive, predicate); other != nil {
+		ts.cancelAttempt(other, force, recursive, predicate)
+	}
+}
+
+// cancelAttempt is Cancel for one record.
+func (ts *TaskTable) cancelAttempt(t *kernel.Task, force, recursive bool, predicate string) {
 	if recursive && t.Run != 0 {
 		parent := t.Run
 		for _, c := range slices.Clone(ts.children[parent].children) {

@@ -192,7 +192,7 @@ func (tp *TemplateTable) Intern(
 	} else if e := tp.classify(t, j); e != nil {
 		refuseClass(t, e)
 	}
-	t.Lifecycle = lifecycleSpec(t, &tp.Limits)
+	t.Lifecycle, t.SpeculativeAttempts = lifecycleSpec(t, &tp.Limits), speculativeAttempts(t)
 	j.Templates.ByKey[t.Key], j.Templates.ByNumber[t.Number] = t, t
 	return t
 }

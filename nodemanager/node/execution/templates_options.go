@@ -88,7 +88,8 @@ func (tp *TemplateTable) validate(t *kernel.Template, j *kernel.Job) string {
 	if wrong := misplaced(t.Kind, o); len(wrong) > 0 {
 		return fmt.Sprintf("the options %s do not apply to %s", strings.Join(wrong, ", "), kindName(t.Kind))
 	}
-	return cmp.Or(durability.WhyNotDurable(o, t.Capacity() > 1, !t.Job.Transient()), durability.WhyNotReplace(o))
+	return cmp.Or(durability.WhyNotDurable(o, t.Capacity() > 1, !t.Job.Transient()), durability.WhyNotReplace(o),
+		whyNotSpeculative(t))
 }
 
 // unenforceableLimit says why the option memory_limit cannot be honoured. It returns "" if it can, or is not set.

@@ -50,7 +50,10 @@ func (noTasks) ForwardReady(*Task) bool                                     { re
 func (noTasks) Forwarded(*Link) []*lifecycle.Task                           { return nil }
 func (noTasks) CancelBorrowed(*ownership.Object, *mobulav1.Cancel)          {}
 func (noTasks) ReturnResult(*Task, *ownership.Object, []byte) bool          { return false }
-func (noTasks) Finished(*Task, []byte)                                      {}
+func (noTasks) AttemptWon(*Task)                                            {}
+func (noTasks) AttemptFailed(*Task, *mobulav1.ErrorValue)                   {}
+func (noTasks) Commit(*Task, []*ownership.Value, func())                    {}
+func (noTasks) Finished(*Task, []byte, int64)                               {}
 func (noTasks) CountedInRecord(*Task) bool                                  { return false }
 func (noTasks) AdoptItem(*ownership.Object) bool                            { return false }
 func (noTasks) AdmitItem(*Session, *Item, []byte) (*ownership.Value, error) { return nil, nil }

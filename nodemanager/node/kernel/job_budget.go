@@ -14,6 +14,8 @@ type JobBudget struct {
 
 	starvedWorkers []*Session // workers that wait for room in the reserve
 	Progress       JobProgress
+
+	SpeculativeAttempts int32 // the job's default for the extra attempts of a task
 }
 
 // JobProgress counts the events by which view.LimitWarner tells a series of short waits from one long wait.

@@ -95,7 +95,7 @@ func (jt *JobTable) DrainReason() string { return jt.draining }
 func (jt *JobTable) Unfinished(j *Job, of func(*scheduler.Class) bool) []*Task {
 	var tasks []*Task
 	add := func(t *Task) {
-		if !t.Done() && (t.Object().Live() || t.Original() != t) {
+		if !t.Done() && (t.Object().Live() || t.Original() != t || t.Resultless()) {
 			tasks = append(tasks, t)
 		}
 	}

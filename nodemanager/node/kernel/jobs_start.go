@@ -9,6 +9,7 @@ import (
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/option"
 	"github.com/mobula-dev/mobula/internal/workdir"
 	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
 	"github.com/mobula-dev/mobula/nodemanager/system/runtimeenv"
@@ -38,6 +39,9 @@ func (jt *JobTable) Create(h *mobulav1.Hello) (*Job, error) {
 	if reason := InvalidPriority(h.GetPriority()); reason != "" {
 		return nil, Refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the job's %s", reason)
 	}
+	if reason := option.OutOfRange(&mobulav1.Options{SpeculativeAttempts: new(h.GetSpeculativeAttempts())}); reason != "" {
+		return nil, Refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the job's %s", reason)
+	}
 	if size := len(h.GetPrevious()); size != 0 && size != previousBytes {
 		return nil, Refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "",
 			"the previous session is named by %d bytes, not %d", size, previousBytes)
@@ -57,7 +61,9 @@ func (jt *JobTable) Create(h *mobulav1.Hello) (*Job, error) {
 		Namespace: h.GetNamespace(), Program: h.GetProgram(), Language: h.GetLanguage(), Started: time.Now().UnixNano(),
 		JobPeers: JobPeers{Reconnects: h.GetReconnects()},
 		Code:     JobCode{Functions: make(map[string]uint64, len(h.GetFunctions())), Shipped: newShippedCode()},
-		Budget:   JobBudget{MaxTasks: jt.Config.JobTasks, Priority: h.GetPriority()},
+		Budget: JobBudget{
+			MaxTasks: jt.Config.JobTasks, Priority: h.GetPriority(), SpeculativeAttempts: h.GetSpeculativeAttempts(),
+		},
 		Workers: JobWorkers{
 			Args:      h.GetWorkerArgs(),
 			Dir:       h.GetWorkingDir(),

@@ -119,8 +119,16 @@ type TaskPort interface {
 	// ReturnResult may give a result of a failed task back to the task's owner, and reports whether it did.
 	ReturnResult(t *Task, o *ownership.Object, failure []byte) bool
 	// Finished reports a task whose results are resolved, while it still has its spec and its arguments. failure is
-	// its encoded error, or nil.
-	Finished(t *Task, failure []byte)
+	// its encoded error, or nil. ran is how long it has run, or 0 if it did not run to completion.
+	Finished(t *Task, failure []byte, ran int64)
+	// AttemptWon reports that a worker has returned the results of one of two attempts, before they are resolved.
+	AttemptWon(t *Task)
+	// AttemptFailed reports that a task which may have other attempts has failed with e, before its results are
+	// resolved. e is nil if an argument has failed.
+	AttemptFailed(t *Task, e *mobulav1.ErrorValue)
+	// Commit resolves the results of a task for which MustCommit holds, once its owner has accepted them, and then calls
+	// finish. If the owner refuses, it fails the task, or calls finish if the task has failed already.
+	Commit(t *Task, values []*ownership.Value, finish func())
 	// CountedInRecord reports whether the control plane must count a retry of a task before that retry starts.
 	CountedInRecord(t *Task) bool
 	// AdoptItem may turn a borrowed object into the item of a stream that has its id, and reports whether it did.

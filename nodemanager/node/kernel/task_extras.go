@@ -32,9 +32,12 @@ type Extras struct {
 	// What the task, and the actor that it creates, have used.
 	Use TaskUse
 
+	speculation Speculation
+
 	// Recovery is shared by a task and its reconstructions. It is nil until a result is remote or lost.
 	Recovery *reconstruction.Task
-	// Adopted has the results that existed here before a peer forwarded the task. They replace Task.First and More.
+	// Adopted has the results that existed here before a peer forwarded the task, or before an extra attempt
+	// began. They replace Task.First and More.
 	Adopted map[uint32]*ownership.Object
 }
 

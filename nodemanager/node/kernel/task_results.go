@@ -15,8 +15,12 @@ func (t *Task) Object() *ownership.Object {
 	return &t.First
 }
 
-// Results yields the result objects of the task. A constructor that restarts an actor has none.
+// Results yields the result objects of the task. A constructor that restarts an actor has none, and neither has an
+// attempt beside the one that gives the results.
 func (t *Task) Results(yield func(*ownership.Object) bool) {
+	if t.Resultless() {
+		return
+	}
 	if owner := t.Original(); owner != t {
 		owner.Results(yield)
 		return

@@ -45,6 +45,9 @@ type Template struct {
 	Options *mobulav1.Options
 	Returns uint32
 	Retries int32
+	// SpeculativeAttempts is how many extra attempts a task may have.
+	SpeculativeAttempts int
+
 	Refused *mobulav1.ErrorValue // set if the options cannot be honoured; every call then fails with this error
 	// RefusedUntil is the event after which Refused is out of date.
 	RefusedUntil RefusalEnd

@@ -85,13 +85,13 @@ func (ap *AnswerPacer) postpone(s *kernel.Session, e ownership.Effect) bool {
 
 // skipsQueue reports whether the result of a forwarded task is sent at once. That holds for the error of a declined
 // task, which must be freed before a ref finds it. It also holds for the outcome of a constructor, which is small and
-// may decline its actor.
+// may decline its actor. And it holds for an attempt that may lose, whose outcome must be freed before a ref finds it.
 func skipsQueue(o *ownership.Object) bool {
 	t, ok := o.Producer.(*kernel.Task)
 	if !ok || t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD {
 		return false
 	}
-	return t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR ||
+	return t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR || t.MustCommit() && !t.Committed() ||
 		o.Value().Failed && kernel.Declines(errorvalue.Decode(o.Value().Encoded))
 }
 
@@ -162,6 +162,11 @@ func (ap *AnswerPacer) load(s *kernel.Session) {
 		p.loading = false
 		ap.Resume(s)
 	})
+}
+
+// isBehind reports whether an answer to a session would be postponed.
+func (ap *AnswerPacer) isBehind(s *kernel.Session) bool {
+	return CountPostponed(s) > 0 || ap.mustWait(s)
 }
 
 // mustWait reports whether a session is behind. If so, Resume is called when that may have changed.

@@ -209,20 +209,30 @@ func hasRoomInActor(t *kernel.Task) bool {
 // OnRetry records an attempt that has failed and is retried.
 func (ar *ActivityRecorder) OnRetry(t *kernel.Task, e lifecycle.Effect) {
 	ar.functionOf(t.Template).Retried()
+	ar.recordAttempt(t, e.Executor, e.Ran, cmp.Or(e.Error.GetMessage(), "the error cannot be read"))
+}
+
+// OnSuperseded records one of two attempts that is given up.
+func (ar *ActivityRecorder) OnSuperseded(t *kernel.Task, why string) {
+	ar.recordAttempt(t, t.Executor(), 0, why)
+}
+
+// recordAttempt remembers an attempt that has ended without the task's outcome. x may be nil, and ran may be 0.
+func (ar *ActivityRecorder) recordAttempt(t *kernel.Task, x *lifecycle.Executor, ran int64, why string) {
 	row := &mobulav1.TaskAttempt{
 		NodeId:      ar.ID[:],
 		EndedUnixNs: ar.Now(),
-		Error:       activity.Shorten(cmp.Or(e.Error.GetMessage(), "the error cannot be read"), kernel.ActivityTextMax),
+		Error:       activity.Shorten(why, kernel.ActivityTextMax),
 	}
-	if e.Ran > 0 {
-		row.BegunUnixNs = ar.Now() - e.Ran
+	if ran > 0 {
+		row.BegunUnixNs = ar.Now() - ran
 	}
 	switch {
-	case e.Executor == nil:
-	case kernel.LinkBehind(e.Executor) != nil:
-		row.NodeId = bytes.Clone(kernel.LinkBehind(e.Executor).Node[:])
+	case x == nil:
+	case kernel.LinkBehind(x) != nil:
+		row.NodeId = bytes.Clone(kernel.LinkBehind(x).Node[:])
 	default:
-		w := kernel.WorkerBehind(e.Executor)
+		w := kernel.WorkerBehind(x)
 		row.WorkerId, row.Pid = bytes.Clone(w.ID[:]), w.PID()
 	}
 	ar.attempts.Add(failedAttempt{task: t.ID(), row: row})
@@ -230,6 +240,9 @@ func (ar *ActivityRecorder) OnRetry(t *kernel.Task, e lifecycle.Effect) {
 
 // OnFinished counts the outcome of a task, which the history has just recorded. The task must still have its arguments.
 func (ar *ActivityRecorder) OnFinished(t *kernel.Task) {
+	if t.Resultless() {
+		return
+	}
 	if !submittedHere(t) {
 		ar.onOtherFinished(t)
 		return

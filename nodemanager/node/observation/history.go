@@ -59,24 +59,25 @@ func newTaskHistory(loop *kernel.Loop, running *kernel.RunningTasks) *TaskHistor
 // FinishedTask is an entry of the history. Its times are on the node's clock. It does not refer to the task's session,
 // which would keep the connection's memory.
 type FinishedTask struct {
-	ID         id.Task
-	Template   *kernel.Template
-	Forwarded  bool           // a peer owns the task
-	Worker     *kernel.Worker // the worker that had the task last, or nil
-	RemoteNode id.Node        // the peer that had the task last, or zero
-	Parent     id.Task        // zero if a driver submitted the task, or if its parent finished first
-	Actor      id.Actor
-	OfActor    bool
-	Failed     bool
-	Attempt    uint32
-	Name       string // the display name
-	CallSite   string
-	Submitted  int64
-	ArgsReady  int64 // 0 if its arguments never became ready
-	Started    int64 // 0 if it did not run to completion
-	Finished   int64
-	Err        []byte        // the encoded error, if the task failed
-	Use        *activity.Use // nil unless its last attempt was measured; it no longer changes
+	ID          id.Task
+	Template    *kernel.Template
+	Forwarded   bool           // a peer owns the task
+	Worker      *kernel.Worker // the worker that had the task last, or nil
+	RemoteNode  id.Node        // the peer that had the task last, or zero
+	Parent      id.Task        // zero if a driver submitted the task, or if its parent finished first
+	Actor       id.Actor
+	OfActor     bool
+	Failed      bool
+	Attempt     uint32
+	Speculation mobulav1.SpeculationReason
+	Name        string // the display name
+	CallSite    string
+	Submitted   int64
+	ArgsReady   int64 // 0 if its arguments never became ready
+	Started     int64 // 0 if it did not run to completion
+	Finished    int64
+	Err         []byte        // the encoded error, if the task failed
+	Use         *activity.Use // nil unless its last attempt was measured; it no longer changes
 }
 
 // State returns the task's state as the state API reports it.
@@ -99,7 +100,7 @@ func (e *FinishedTask) shortened() FinishedTask {
 // Add records a task whose results are resolved. last is the executor of its last attempt, or nil. ran is that
 // attempt's duration in nanoseconds, or 0 if it did not run to completion.
 func (th *TaskHistory) Add(t *kernel.Task, last *lifecycle.Executor, ran int64) {
-	if !hasHistory(t.Template) || t.Extra != nil && t.Extend().Returned {
+	if !hasHistory(t.Template) || t.Extra != nil && (t.Extend().Returned || t.Resultless()) {
 		return
 	}
 	if len(th.ring) < historyMax {
@@ -128,6 +129,9 @@ func (th *TaskHistory) Add(t *kernel.Task, last *lifecycle.Executor, ran int64) 
 		ArgsReady: t.Ready,
 		Finished:  th.loop.Now(),
 		Use:       t.MeasuredUse(),
+	}
+	if t.Extra != nil {
+		e.Speculation = t.Speculation().Reason
 	}
 	switch {
 	case last == nil:

@@ -137,7 +137,7 @@ func (ls *Lister) taskRow(t *kernel.Task) *mobulav1.TaskInfo {
 	row := templateRow(t.Template, t.DisplayName())
 	row.TaskId, row.State, row.Attempt = bytes.Clone(t.IDBytes()), taskState(t), t.Attempt()
 	row.SubmittedUnixNs, row.CallSite = ls.Wall(t.Submitted), t.From.CallSite(t.First.CallSite)
-	row.Use = t.MeasuredUse().Row()
+	row.Use, row.Speculation = t.MeasuredUse().Row(), t.Speculation().Reason
 	if p := ls.running.Get(t.Parent); p != nil {
 		row.ParentTaskId = bytes.Clone(p.IDBytes())
 	}
@@ -178,7 +178,7 @@ func (ls *Lister) finishedTaskRow(e *observation.FinishedTask) *mobulav1.TaskInf
 	row := templateRow(e.Template, e.Name)
 	row.TaskId, row.State, row.Attempt = bytes.Clone(e.ID[:]), e.State(), e.Attempt
 	row.SubmittedUnixNs, row.EndedUnixNs, row.CallSite = ls.Wall(e.Submitted), ls.Wall(e.Finished), e.CallSite
-	row.Use = e.Use.Row()
+	row.Use, row.Speculation = e.Use.Row(), e.Speculation
 	if e.ArgsReady > 0 {
 		row.ArgsReadyUnixNs = ls.Wall(e.ArgsReady)
 	}

@@ -59,6 +59,17 @@ func (t *Task) HasRunHere() bool {
 // SetRetries sets the retries that a reconstruction or a replay has left. It must be called after Init.
 func (t *Task) SetRetries(left int32) { t.retries = left }
 
+// RunBeside makes a new task the next attempt of one that is still running. That uses no retry. It must be called after
+// Init.
+func (t *Task) RunBeside(first *Task) { t.attempt, t.retries = first.attempt+1, first.retries }
+
+// InheritRetries limits the retries of an extra attempt to those that the attempt which it replaces has left.
+func (t *Task) InheritRetries(replaced *Task) {
+	if t.retries > 0 {
+		t.retries = min(t.retries, replaced.retries)
+	}
+}
+
 // RetriesUsed returns how many of its retries a task has used. It is 0 if they have no limit, or if the task was
 // stopped.
 func (t *Task) RetriesUsed() int32 {

@@ -126,3 +126,11 @@ func (l *Machine) FailForwarded(j *Job, tasks []*Task, now int64) {
 		}
 	}
 }
+
+// Superseded fails a forwarded function task with e, because another attempt of it gives the results. It does not wait
+// for the remote node, which may be silent.
+func (l *Machine) Superseded(t *Task, e *mobulav1.ErrorValue, now int64) {
+	l.now = now
+	l.unassign(t)
+	l.fail(t, e)
+}

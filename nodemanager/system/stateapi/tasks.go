@@ -142,6 +142,7 @@ func (s *Server) completeFromOwners(
 			if row := byID[string(t.GetTaskId())]; row != nil && t.GetEndedUnixNs() == 0 {
 				row.CallSite, row.SubmittedUnixNs = cmp.Or(row.CallSite, t.GetCallSite()),
 					min(row.SubmittedUnixNs, t.GetSubmittedUnixNs())
+				row.Speculation = cmp.Or(row.Speculation, t.GetSpeculation())
 				if len(row.ParentTaskId) == 0 {
 					row.ParentTaskId = t.GetParentTaskId()
 				}
