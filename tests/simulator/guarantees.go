@@ -46,6 +46,10 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 		reader == x.owner() && h.hasLostALink() {
 		return "the attempt that has submitted it was cancelled after a link had closed"
 	}
+	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled && reader == x.owner() &&
+		x.parent.work.op.Speculative > 0 {
+		return "the attempt that has submitted it has lost"
+	}
 	if in := x.parent.incarnation; kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && in != nil && in.ended != 0 &&
 		x.op.Kind == scenario.Task && len(x.runs) == 0 &&
 		in.ended < x.at+time.Millisecond {

@@ -103,6 +103,7 @@ type work struct {
 	contains     []*work // what is held inside its value or its items
 
 	runs []*run
+	read *run // the attempt whose result a reader has got last, if the task may have extra attempts
 	// received lists the processes that were told to run it, whether or not they have started it.
 	received []*process
 	// kept says when a process on each node first had its ref.
@@ -180,6 +181,7 @@ type run struct {
 	finished time.Duration // when it returned
 	// cancelled says that the node has asked the worker to stop it.
 	cancelled bool
+	isExtra   bool  // it has started while another attempt of its task was running
 	waiting   *wait // nil unless it waits for its node
 }
 

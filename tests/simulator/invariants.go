@@ -33,7 +33,7 @@ func (h *history) checkStart(r *run) {
 			return !earlier.isSpared() &&
 				(earlier.finished != 0 || earlier.process.worker.isolated || earlier.process.end == withNode)
 		}
-		if runs := count(x.runs, counted) + 1; runs > 1+x.op.Retries {
+		if runs := count(x.runs, counted) + 1; runs > 1+x.op.Retries+x.op.Speculative {
 			h.report(taskRunsTooOften, x, "task %v with %d retries starts for the %s time", x,
 				x.op.Retries, ordinal(runs))
 		}

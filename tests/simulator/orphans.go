@@ -252,7 +252,8 @@ func (h *history) checkCancellation(r *run) {
 	}
 	lostItsSubmitter := slices.ContainsFunc(h.handlers(x), (*node).isDown) ||
 		slices.ContainsFunc(h.hops(x), func(hop hop) bool { return hop.link.broken })
-	if h.reasonToStop(x) == "" && !lostItsSubmitter && !x.parent.cancelled {
+	hasRival := x.op.Speculative > 0 && len(h.hosts(x)) > 1
+	if h.reasonToStop(x) == "" && !lostItsSubmitter && !x.parent.cancelled && !hasRival {
 		h.report(liveWorkStops, x, "%v is stopped", r)
 	}
 }

@@ -79,6 +79,9 @@ func (s *script) templateOf(x *work) *mobulav1.Template {
 	}
 	if op.Kind == scenario.Task {
 		m.Kind, m.Name, o.MaxRetries = mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION, taskFunction, retries
+		if op.Speculative > 0 {
+			o.SpeculativeAttempts = new(int32(op.Speculative))
+		}
 		return m
 	}
 	m.Kind, m.Name, m.Class = mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR, actorClass, actorClass

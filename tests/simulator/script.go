@@ -48,9 +48,12 @@ func (s *script) runAttempt() []byte {
 		s.sleep(op.Duration)
 	}
 	var result []byte
-	if op.Kind == scenario.Call && x.actor.op.Durable {
+	switch {
+	case op.Kind == scenario.Call && x.actor.op.Durable:
 		result = s.pack(x, s.applyDurably(), op.Returns, op.Stored)
-	} else {
+	case op.Speculative > 0:
+		result = s.pack(x, attemptNumber(s.run), op.Returns, op.Stored && !s.cancelled)
+	default:
 		result = s.pack(x, uint32(items), op.Returns, op.Stored && op.Items == 0 && !s.cancelled)
 	}
 	if !s.raises() {
@@ -131,6 +134,9 @@ func (s *script) keep(name scenario.Var, r *ref) {
 }
 
 func (s *script) sleep(d time.Duration) {
+	if sc := s.process.world.scenario; s.attempt != nil && s.process.node.machine.number == sc.SlowNode {
+		d *= time.Duration(sc.Slowdown)
+	}
 	over := d == 0
 	if d != scenario.Forever {
 		s.history.sleepsUntil = max(s.history.sleepsUntil, s.history.clock.Now()+d)

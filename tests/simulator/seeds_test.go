@@ -176,6 +176,8 @@ func TestSeeds(t *testing.T) { //nolint:paralleltest // It measures the rate of 
 			survivedAffinity, survivedGroup, deletedByKill, deletedByExit, auditedState, answerAfterError, finalError)
 	case scenario.IsBroadcastSeed(*firstSeed):
 		sum.checkEvents(t, movedReader, failedSource, reconstructedRead)
+	case scenario.IsSpeculationSeed(*firstSeed):
+		sum.checkEvents(t, extraAttempt, extraAttemptRead, loserFinished, silenceBridged)
 	default:
 		sum.checkComplete(t)
 	}

@@ -126,6 +126,9 @@ func (s *script) unpack(x *work, v *mobulav1.Value) (item uint32) {
 			data[:min(len(data), 256)], refs, x)
 		return 0
 	}
+	if x != s.code {
+		checkOneResult(s.history, x, s.run, c.item)
+	}
 	if c.run > 1 {
 		s.history.counts[reconstructedRead]++
 	}

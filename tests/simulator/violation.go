@@ -68,6 +68,9 @@ const (
 	calledDead         Symptom = "17: a lookup says that a detached durable actor is gone"
 	staysDown          Symptom = "17: a detached durable actor does not come back"
 	wrongReplacement   Symptom = "17: a replacement fails without a reason, or hides its failure"
+	twoResults         Symptom = "18: readers get the results of different attempts"
+	tooManyAttempts    Symptom = "18: more than two attempts of a task run at once"
+	waitsForSilentNode Symptom = "18: a task with extra attempts waits for a silent node"
 )
 
 // Violation is a failure of an invariant.

@@ -145,6 +145,7 @@ func (wk *worker) begin(a *attempt) *script {
 	}
 	h.checkStart(r)
 	checkPlacement(h, r)
+	checkExtraStart(h, r)
 	if x.runs = append(x.runs, r); x.op.Kind == scenario.Actor && !r.incarnation.isReplacement() {
 		x.incarnations = append(x.incarnations, r.incarnation)
 	}

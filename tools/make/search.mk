@@ -20,6 +20,7 @@ ROUND_simulation = simulation SEED=$$seed SEEDS=50
 ROUND_cluster = cluster-simulation SEED=$$seed SEEDS=2000 PROCESSES=2
 ROUND_durable = cluster-simulation SEED=$$(($(FIRST_DURABLE_SEED) + seed)) SEEDS=2000 PROCESSES=2
 ROUND_broadcast = cluster-simulation SEED=$$(($(FIRST_BROADCAST_SEED) + seed)) SEEDS=1000 PROCESSES=2
+ROUND_speculation = cluster-simulation SEED=$$(($(FIRST_SPECULATION_SEED) + seed)) SEEDS=1000 PROCESSES=2
 ROUND_types = random-types SEED=$$seed SEEDS=1
 ROUND_rapid = rapid-test SEED=$$seed
 ROUND_hypothesis = hypothesis-test SEED=$$seed

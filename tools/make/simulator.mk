@@ -3,6 +3,7 @@
 SIMULATOR := bin/simulator/simulator.test
 FIRST_DURABLE_SEED := 1000000000001
 FIRST_BROADCAST_SEED := 2000000000001
+FIRST_SPECULATION_SEED := 3000000000001
 # These variables have other defaults in the simulation of the servers.
 SIMULATOR_SEED = $(if $(filter command line,$(origin SEED)),$(SEED),1)
 SIMULATOR_SEEDS = $(if $(filter command line,$(origin SEEDS)),$(SEEDS),$(1))
@@ -42,6 +43,10 @@ cluster-simulation-durable: simulator-build ## Run the seeds whose actors have t
 cluster-simulation-broadcast: simulator-build ## Run the seeds in which many nodes read a value over slow links: [SEEDS=2000] [PROCESSES=1] [EXPLAIN=TEXT].
 	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed=$(FIRST_BROADCAST_SEED) -seeds='$(call SIMULATOR_SEEDS,2000)' -processes='$(PROCESSES)' -explain "$$EXPLAIN"
 
+.PHONY: cluster-simulation-speculation
+cluster-simulation-speculation: simulator-build ## Run the seeds whose tasks may have extra attempts: [SEEDS=2000] [PROCESSES=1] [EXPLAIN=TEXT].
+	@$(SIMULATOR) -test.run '^TestSeeds$$' -seed=$(FIRST_SPECULATION_SEED) -seeds='$(call SIMULATOR_SEEDS,2000)' -processes='$(PROCESSES)' -explain "$$EXPLAIN"
+
 .PHONY: cluster-simulation-fingerprints
 cluster-simulation-fingerprints: simulator-build ## Write a hash of each seed's run to bin/simulator/fingerprints.txt: [SEED=1] [SEEDS=1000].
 	@$(SIMULATOR) -test.run '^TestFingerprints$$' -seed='$(SIMULATOR_SEED)' -seeds='$(call SIMULATOR_SEEDS,1000)' \
@@ -65,4 +70,4 @@ cluster-simulation-mutants: simulator-build ## Measure which changed conditions 
 cluster-simulation-test: simulator-build .bin/gotestsum.built ## Run the simulator's fixed seeds and its tests, and replay 1,000 seeds.
 	@cd tests/simulator && gotestsum --format standard-verbose --junitfile $(REPORT) --raw-command -- \
 	  go tool test2json -t -p github.com/mobula-dev/mobula/tests/simulator ../../$(SIMULATOR) -test.v=test2json -seeds 4000
-	@$(MAKE) cluster-simulation-durable cluster-simulation-broadcast SEEDS=1000
+	@$(MAKE) cluster-simulation-durable cluster-simulation-broadcast cluster-simulation-speculation SEEDS=1000

@@ -79,8 +79,21 @@ var durableReverts = []revert{
 	},
 }
 
-// firstDurableSeed is the first seed whose actors have the option durable.
-const firstDurableSeed = 1_000_000_000_001
+// speculationReverts are found by the seeds whose tasks may have extra attempts.
+var speculationReverts = []revert{
+	{
+		"a node resolves the result of an attempt only after its owner has accepted it",
+		"nodemanager/node/execution/tasks_speculation.go",
+		"case !t.MustCommit() || dp.objects.OnlyOwnerReads(t, results):", "case true:",
+	},
+	{
+		"a task on a silent node gets an extra attempt", "nodemanager/pure/speculation/peer.go",
+		"return p.probing && ", "return false && ",
+	},
+}
+
+// These are the first seeds of the families that the two lists need.
+const firstDurableSeed, firstSpeculationSeed = 1_000_000_000_001, 3_000_000_000_001
 
 // The seeds run in batches, until one of them fails. The scripted scenarios take longer than the first batches, so they
 // run after those.
@@ -90,7 +103,7 @@ var violation = regexp.MustCompile(`invariant [1-9]\d*: [^:\n]*`)
 
 func main() {
 	failed := false
-	for _, r := range slices.Concat(reverts, durableReverts) {
+	for _, r := range slices.Concat(reverts, durableReverts, speculationReverts) {
 		if !strings.Contains(r.check, os.Getenv("ONLY")) {
 			continue
 		}
@@ -133,6 +146,8 @@ func (r revert) try(ctx context.Context, overlay string, build []string) (found 
 	first := 1
 	if slices.Contains(durableReverts, r) {
 		first = firstDurableSeed
+	} else if slices.Contains(speculationReverts, r) {
+		first = firstSpeculationSeed
 	}
 	for seed := first; seed < first+seedsMax; seed += batchSeeds {
 		runs = append(runs, []string{

@@ -18,7 +18,9 @@ const (
 )
 
 // IsBroadcastSeed reports whether a seed belongs to the family.
-func IsBroadcastSeed(seed uint64) bool { return seed >= FirstBroadcastSeed }
+func IsBroadcastSeed(seed uint64) bool {
+	return seed >= FirstBroadcastSeed && seed < FirstSpeculationSeed
+}
 
 // broadcastProgram lets all nodes read a few bulky values at once, while faults hit the origin and the relays.
 func (g *generator) broadcastProgram(s *Scenario) {

@@ -11,7 +11,7 @@ const FirstDurableSeed = 1_000_000_000_001
 const durableRestarts = 1000
 
 // IsDurableSeed reports whether a seed belongs to the family.
-func IsDurableSeed(seed uint64) bool { return seed >= FirstDurableSeed && !IsBroadcastSeed(seed) }
+func IsDurableSeed(seed uint64) bool { return seed >= FirstDurableSeed && seed < FirstBroadcastSeed }
 
 // durableProgram has one job create a durable actor, which several nodes and jobs call while faults hit it.
 func (g *generator) durableProgram(s *Scenario) {

@@ -44,6 +44,9 @@ func (s *Scenario) String() string {
 	if len(s.LinkRates) > 0 {
 		fmt.Fprintf(&b, "the links carry %v bytes per second\n", s.LinkRates)
 	}
+	if s.SlowNode != 0 {
+		fmt.Fprintf(&b, "the workers of %v need %d times as long\n", s.SlowNode, s.Slowdown)
+	}
 	for i, j := range s.Jobs {
 		fmt.Fprintf(&b, "job%d on %v", i+1, j.Node)
 		if j.Follows {
@@ -92,6 +95,7 @@ func (o *Op) String() string {
 	add(len(o.Refs) > 0, "refs=%v", o.Refs)
 	add(o.Kind == Actor, "restarts=%d", o.Retries)
 	add(o.Kind == Task || o.Kind == Call, "retries=%d", o.Retries)
+	add(o.Speculative > 0, "speculative=%d", o.Speculative)
 	add(o.Items > 0, "items=%d", o.Items)
 	add(o.Bundles > 0, "bundles=%d", o.Bundles)
 	add(o.Padding > 0, "padding=%d", o.Padding)

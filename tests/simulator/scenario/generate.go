@@ -23,6 +23,10 @@ func Generate(seed uint64) *Scenario {
 		g.broadcastProgram(s)
 		return s
 	}
+	if IsSpeculationSeed(seed) {
+		g.speculationProgram(s)
+		return s
+	}
 	for _, c := range choices { // Each seed leaves some kinds out, so that the others meet more often.
 		if c.always || g.chance(60) {
 			g.choices = append(g.choices, slices.Repeat([]choice{c}, c.weight)...)

@@ -28,6 +28,9 @@ type Scenario struct {
 	// LinkRates has the bytes of values that each node can send and receive in a second. If it is empty, there is no
 	// limit.
 	LinkRates []int
+	// The workers of SlowNode sleep Slowdown times as long as their scripts say.
+	SlowNode Node `json:",omitempty"`
+	Slowdown int  `json:",omitempty"`
 }
 
 // Job is the script of a driver. All jobs share one namespace.
@@ -167,6 +170,8 @@ type Op struct {
 	Retries  int
 	CPU      bool
 	Isolated bool
+	// Speculative is the option speculative_attempts of a task.
+	Speculative int `json:",omitempty"`
 
 	Name                  string
 	Detached, GetIfExists bool
