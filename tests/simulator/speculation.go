@@ -48,7 +48,7 @@ func checkOneResult(h *history, x *work, reader *run, attempt uint32) {
 	switch {
 	case x.read == nil && r.isExtra:
 		h.counts[extraAttemptRead]++
-	case x.read != nil && x.read != r && !mayBeComputedAgain(h, x, x.read) && !mayBeComputedAgain(h, x, r):
+	case x.read != nil && x.read != r && !mayReplace(h, r, x.read) && !mayReplace(h, x.read, r):
 		h.report(twoResults, x, "%v gets the result of %v, although that of %v has been read", reader, r, x.read)
 	}
 	if x.read == nil && slices.ContainsFunc(x.runs, func(other *run) bool { return other != r && other.finished != 0 }) {
@@ -57,13 +57,14 @@ func checkOneResult(h *history, x *work, reader *run, attempt uint32) {
 	x.read = r
 }
 
-// mayBeComputedAgain reports whether the accepted result of a run may have been lost, so that the task was
-// reconstructed or replayed.
-func mayBeComputedAgain(h *history, x *work, r *run) bool {
-	n := r.process.node
-	return x.owner().isDown() || x.op.Stored && (n.isDown() || slices.ContainsFunc(h.hops(x), func(hop hop) bool {
-		return hop.to == n && hop.link.closed != 0
-	}))
+// mayReplace reports whether a run may have computed a result again, because the accepted result of an earlier run was
+// lost with its owner, or with the link to its node.
+func mayReplace(h *history, later, earlier *run) bool {
+	x := later.work
+	return x.owner().isDown() || slices.ContainsFunc(h.hops(x), func(hop hop) bool {
+		before := func(at time.Duration) bool { return at != 0 && at <= later.began }
+		return hop.to == earlier.process.node && (before(hop.link.closed) || before(hop.to.declaredDead))
+	})
 }
 
 // silentAttempts finds the tasks that have waited for a machine without power, if that was the only fault.

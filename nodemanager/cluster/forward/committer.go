@@ -45,6 +45,7 @@ func (rc *ResultCommitter) Commit(t *kernel.Task, values []*ownership.Value, fin
 	u := &unpublished{values: values, finish: finish}
 	u.eachRef(rc.Dir.Retain)
 	rc.waiting[t] = u
+	rc.Lifecycle.Routing().AwaitsCommit(&t.Task)
 	l := t.From.Link
 	question := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_CommitResults{CommitResults: sequenceOf(t)}}
 	rc.Loop.GoBackground(func() {

@@ -204,16 +204,13 @@ func (rt *Table) AdoptResult(t *kernel.Task, index uint32, o *ownership.Object) 
 	default:
 		return false
 	}
-	x := t.Extend()
-	if x.Adopted == nil {
-		x.Adopted = make(map[uint32]*ownership.Object)
-	}
 	// A restorable actor returns in another job than that of its callers.
 	kernel.MarkShared(nil, t.Template.Job, []*ownership.Object{o})
 	if v := o.Value(); v != nil {
 		rt.overflow.Reassign(v, kernel.JobOf(o), t.Template.Job)
 	}
-	x.Adopted[index], o.Producer = o, t
+	t.Adopt(index, o)
+	o.Producer = t
 	return true
 }
 

@@ -21,7 +21,8 @@ func (ts *TaskTable) encodeError(t *kernel.Task, e *mobulav1.ErrorValue) []byte 
 	if x := d.GetExecution(); x == mobulav1.Execution_EXECUTION_UNSPECIFIED ||
 		x == mobulav1.Execution_EXECUTION_NOT_EXECUTED {
 		d.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
-		if t.HasRunHere() && !isForwardedCreation(t) && !t.Extras().Returned && !isPeerCall(t) {
+		if t.HasRunHere() && !isForwardedCreation(t) && !t.Extras().Returned && !isPeerCall(t) ||
+			t.Speculation().Started > 0 { // The other attempt may have run.
 			d.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 		}
 	}

@@ -19,6 +19,7 @@ func (ts *TaskTable) NewExtraAttempt(t *kernel.Task, reason mobulav1.Speculation
 	}
 	run.Begin(t.ID(), t.Template, t.From, t.Submitted)
 	run.Args, run.OutlivesDriver, run.Extend().Name = t.Args, t.OutlivesDriver, t.Extras().Name
+	run.Extend().More = make([]ownership.Object, t.Template.Returns-1)
 	run.RunBeside(&t.Task)
 	run.BeginBeside(t, reason, ts.Loop.Now())
 	for _, o := range run.Refs {

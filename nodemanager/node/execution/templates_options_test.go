@@ -92,6 +92,9 @@ func decisions() map[protoreflect.Name]decision {
 			a: "TestTheKernelStopsAnActorAtItsLimitAndTheActorRestarts",
 		}},
 		"time_limit_ns": {func(o *mobulav1.Options) { o.TimeLimitNs = 1 }, by{f: "timeLimiter"}},
+		"speculative_attempts": {
+			func(o *mobulav1.Options) { o.SpeculativeAttempts = &some }, by{f: "forward.Speculator; the simulator"},
+		},
 		"retry_delay_ns": {
 			func(o *mobulav1.Options) { o.RetryDelayNs = &one }, by{
 				f: "TestAPausedTaskHoldsNoResources", m: "TestPausedCallsKeepTheirOrder",

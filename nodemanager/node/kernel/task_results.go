@@ -53,6 +53,15 @@ func (t *Task) Result(index uint32) *ownership.Object {
 	return nil
 }
 
+// Adopt makes an existing object stand for the result with an index.
+func (t *Task) Adopt(index uint32, o *ownership.Object) {
+	x := t.Extend()
+	if x.Adopted == nil {
+		x.Adopted = make(map[uint32]*ownership.Object)
+	}
+	x.Adopted[index] = o
+}
+
 // HasAdopted reports whether a result existed on this node before a peer forwarded the task.
 func (t *Task) HasAdopted(o *ownership.Object) bool { return t.Extras().Adopted[o.ID.Index()] == o }
 

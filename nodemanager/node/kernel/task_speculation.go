@@ -2,7 +2,6 @@ package kernel
 
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
 
 // Speculation is the state of a task record that is one of several attempts which may run at the same time.
@@ -80,11 +79,9 @@ func (t *Task) NoteForwardedAttempt(m *mobulav1.Submit) {
 // BeginBeside makes a new record the extra attempt of a task. It refers to the same objects, but does not have them.
 func (t *Task) BeginBeside(first *Task, reason mobulav1.SpeculationReason, now int64) {
 	x, earlier := t.Extend(), &first.Extend().speculation
-	x.Adopted = make(map[uint32]*ownership.Object)
 	for o := range first.Results {
-		x.Adopted[o.ID.Index()] = o
+		t.Adopt(o.ID.Index(), o)
 	}
-	x.More = make([]ownership.Object, len(x.Adopted)-1)
 	earlier.other, earlier.Reason = t, reason
 	earlier.Started++
 	x.speculation = Speculation{Reason: reason, Started: earlier.Started, Begun: now, other: first, resultless: true}

@@ -2,6 +2,9 @@ package speculation
 
 import mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 
+// startMax is the time that an extra attempt gets for the start of its worker, before it can count as slow itself.
+const startMax = 3e9 // limits.md: speculationStart
+
 // Attempt describes one attempt of a task.
 type Attempt struct {
 	// Age is the time since the attempt was given to its node or its worker.
@@ -68,7 +71,7 @@ func decideBetween(t *Task) Action {
 		return DropExtra
 	case extra.Silent && t.Left > 0: // Both nodes are silent, so the task needs room for a third attempt.
 		return DropFirst
-	case !first.Silent && t.Kind.isSlow(extra.Age) && !t.Kind.affords(extra.Age-t.Kind.median):
+	case !first.Silent && t.Kind.isSlow(extra.Age-startMax) && !t.Kind.affords(extra.Age-t.Kind.median):
 		return DropExtra // The task is slow on both nodes, so the cause is probably its input.
 	default:
 		return Continue
