@@ -270,6 +270,9 @@ func connect(
 		return nil, nil, err
 	}
 	cfg.Hello.Priority = priority
+	if cfg.Hello.SpeculativeAttempts, err = jobSpeculativeAttempts(); err != nil {
+		return nil, nil, err
+	}
 	var p *printer
 	if !c.quiet {
 		p = newPrinter(c.output)
@@ -288,8 +291,8 @@ func connect(
 	if err != nil {
 		return nil, nil, err
 	}
-	if priority != 0 && !s.Welcome().GetPriorities() {
-		return nil, nil, errors.Join(session.ErrNoPriorities, s.Close(ctx, ""), closeNode(ctx))
+	if err := session.CheckJobOptions(cfg.Hello, s.Welcome()); err != nil {
+		return nil, nil, errors.Join(err, s.Close(ctx, ""), closeNode(ctx))
 	}
 	node, _ := id.FromBytes[id.Node](s.Welcome().GetNodeId()) // zero when it does not say
 	tracer, err := telemetry.Open(ctx, telemetry.Config{Role: "driver", UseGlobal: true, NodeID: node, JobID: s.Job()})

@@ -84,6 +84,11 @@ export interface TaskOptions extends ResourceOptions, CallOptions {
    */
   readonly timeLimitMs?: number;
   /**
+   * How many extra attempts may start while an earlier one still runs, because its node is silent or slow. The first
+   * result wins. The default is MOBULA_SPECULATIVE_ATTEMPTS in the driver's environment, or else 0.
+   */
+  readonly speculativeAttempts?: number;
+  /**
    * Whether the task is also retried when the function fails, or the names of the errors for which it is retried. For a
    * TypeScript function, list the names of classes, such as `["TypeError"]`, or the names that you gave to
    * `registerError`. A name also matches the subclasses.

@@ -30,7 +30,7 @@ import {
 } from "./node.js";
 import { unappliedOption } from "./numbers.js";
 import { invalid, warnOfUnknown } from "./options.js";
-import { jobPriority } from "./priority.js";
+import { jobPriority, jobSpeculativeAttempts } from "./job-options.js";
 import { type Project, readProject, readWorkingDirectory, sendProject } from "./project.js";
 import { currentSession, getValue, type Held, heldBy, packFor, Ref, use } from "./refs.js";
 import { joinRelay, reachCluster } from "./relay.js";
@@ -229,6 +229,7 @@ async function openSession(attempt: Attempt, options: InitOptions) {
   } = options;
   const goVariables = GoSetup.variables(goSetup);
   const priority = jobPriority(given);
+  const speculativeAttempts = jobSpeculativeAttempts();
   const { connection, files, projectEnv } = await reachNode(attempt, project, logs, settings);
   const { relay, owned } = connection;
   const directory = files?.directory ?? attempt.workingDirectory;
@@ -243,6 +244,7 @@ async function openSession(attempt: Attempt, options: InitOptions) {
     program: process.argv[1] ?? "node",
     namespace,
     priority,
+    speculativeAttempts,
     workingDir: directory,
     workerArgs: relay ? remoteWorkerArgs(directory) : workerArgs(files?.directory),
     workerEnv: {
@@ -262,7 +264,7 @@ async function openSession(attempt: Attempt, options: InitOptions) {
     resultCreditBytes: BigInt(RESULT_WINDOW),
   };
   const opened = await Session.open(connection, hello, { notice: printer() });
-  const refusal = unappliedOption({ priority }, opened.welcome);
+  const refusal = unappliedOption({ priority, speculativeAttempts }, opened.welcome);
   if (refusal) {
     await opened.close();
     throw refusal;

@@ -10,7 +10,7 @@ import { WelcomeSchema } from "../src/gen/mobula/v1/session_pb.js";
 import * as mobula from "../src/index.js";
 import { unappliedOption } from "../src/numbers.js";
 import { encode } from "../src/options.js";
-import { jobPriority } from "../src/priority.js";
+import { jobPriority, jobSpeculativeAttempts } from "../src/job-options.js";
 import { installPackage, testNode } from "./cluster.js";
 import { eventually } from "./framework.js";
 import * as remote from "./remote.js";
@@ -57,6 +57,21 @@ test("a priority is an integer from -9 to 9, and a job's default is MOBULA_PRIOR
   assert.deepEqual([jobPriority(undefined), jobPriority(0)], [-4, 0]);
   process.env.MOBULA_PRIORITY = "urgent";
   assert.throws(() => jobPriority(undefined), /MOBULA_PRIORITY must be/);
+});
+
+test("a job's default for extra attempts is MOBULA_SPECULATIVE_ATTEMPTS", (t) => {
+  assert.equal(jobSpeculativeAttempts(), 0);
+  t.after(() => Reflect.deleteProperty(process.env, "MOBULA_SPECULATIVE_ATTEMPTS"));
+  process.env.MOBULA_SPECULATIVE_ATTEMPTS = "2";
+  assert.equal(jobSpeculativeAttempts(), 2);
+  process.env.MOBULA_SPECULATIVE_ATTEMPTS = "yes";
+  assert.throws(() => jobSpeculativeAttempts(), /MOBULA_SPECULATIVE_ATTEMPTS must be/);
+});
+
+test("a task without retries refuses extra attempts", async () => {
+  const square = remote.square.options({ speculativeAttempts: 1 });
+  assert.equal(await mobula.get(square.remote(3)), 9);
+  await assert.rejects(mobula.get(remote.square.options({ speculativeAttempts: 1, maxRetries: 0 }).remote(3)), /max_retries is 0/);
 });
 
 test("a number outside its range is refused at once, with the range", () => {

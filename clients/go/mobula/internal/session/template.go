@@ -11,6 +11,18 @@ import (
 // ErrNoPriorities refuses a job's priority that the node would ignore.
 var ErrNoPriorities = errors.New("the node has an earlier version, which has no priorities: upgrade it")
 
+// CheckJobOptions returns an error if the node would ignore an option of the job.
+func CheckJobOptions(h *mobulav1.Hello, w *mobulav1.Welcome) error {
+	switch {
+	case h.GetPriority() != 0 && !w.GetPriorities():
+		return ErrNoPriorities
+	case h.GetSpeculativeAttempts() != 0 && !w.GetSpeculation():
+		return errors.New("the node has an earlier version, which would ignore MOBULA_SPECULATIVE_ATTEMPTS: upgrade it")
+	default:
+		return nil
+	}
+}
+
 // TemplateSource makes a template the first time that a session needs it. Its Key identifies it within the process.
 type TemplateSource interface {
 	// Key returns a value that is equal for equal templates.

@@ -420,6 +420,9 @@ class TaskOptions(Options, total=False):
         retry_delay_max: the seconds up to which that pause grows with further retries. By default, the pause is
             constant.
         time_limit: the seconds for which each attempt may run. By default, there is no limit.
+        speculative_attempts: the number of extra attempts that may start while an earlier one still runs,
+            because its node is silent or slow. The first result wins. The default is MOBULA_SPECULATIVE_ATTEMPTS in the
+            driver's environment, or else 0.
         max_calls: the number of tasks after which the worker exits, which frees any memory that they have leaked. 0
             means no limit. The default is 0, or 1 for a task with GPUs. ``.options`` cannot change it.
         portable: whether the result is stored in a form that Go and TypeScript can read. The default is False.
@@ -435,6 +438,7 @@ class TaskOptions(Options, total=False):
     retry_delay: float | None
     retry_delay_max: float | None
     time_limit: float | None
+    speculative_attempts: int | None
     _generator_backpressure_num_objects: int | None
     _num_objects_per_yield: int | None
 

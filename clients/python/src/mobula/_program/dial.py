@@ -113,7 +113,11 @@ class Dialer:
             hello.previous = old.node_id + old.job_id
         new = self._open(address, hello)
         s = new.session
-        if (moves and not s.adopts) or (hello.priority and not s.welcome.priorities):
+        if (
+            (moves and not s.adopts)
+            or (hello.priority and not s.welcome.priorities)
+            or (hello.speculative_attempts and not s.welcome.speculation)
+        ):
             refusal = "the node has an earlier version"
         elif moves and (s.cluster_id != old.cluster_id or s.node_id == old.node_id):
             refusal = "it is not another node of the same cluster"

@@ -358,8 +358,8 @@ def _open(
 
     ``addresses`` are those that the program has given. If there are several, ``directory`` is the first one.
     """
+    from mobula._calls.job_options import job_priority, job_speculative_attempts
     from mobula._calls.numbers import check_node_applies
-    from mobula._calls.priority import job_priority
     from mobula._program import lookup, ray_variables, remote, submission
     from mobula._program.dial import Dialer
     from mobula._program.hello import check_environment, make_hello, make_remote_hello
@@ -375,6 +375,7 @@ def _open(
         else make_hello(namespace, logs, whole_environment=directory is None)
     )
     hello.priority = job_priority(priority)
+    hello.speculative_attempts = job_speculative_attempts()
     hello.worker_env.update(worker_env)
     if gateway:
         hello.worker_env["MOBULA_REMOTE_DRIVER"] = "1"
@@ -414,6 +415,7 @@ def _open(
     process.printer = printer
     try:
         check_node_applies("priority", hello.priority)
+        check_node_applies("speculative_attempts", hello.speculative_attempts)
         if opened.helper is None:
             submission.report_job(opened.session.job_id)
         _after_open(opened)
