@@ -33,6 +33,22 @@ func (n nodeID) String() string {
 	return string(n[:min(len(n), 8)])
 }
 
+// taskAttempt returns the number of a task's attempt, and the reason for its extra attempt if it has had one.
+func taskAttempt(t *mobulav1.TaskInfo) any {
+	if reason := speculationOf(t); reason != "" {
+		return fmt.Sprintf("%d (%s)", t.GetAttempt(), strings.ReplaceAll(reason, "_", " "))
+	}
+	return t.GetAttempt()
+}
+
+// speculationOf returns why a task has had an extra attempt, or "".
+func speculationOf(t *mobulav1.TaskInfo) string {
+	if t.GetSpeculation() == mobulav1.SpeculationReason_SPECULATION_REASON_UNSPECIFIED {
+		return ""
+	}
+	return strings.ToLower(strings.TrimPrefix(t.GetSpeculation().String(), "SPECULATION_REASON_"))
+}
+
 func taskColumns() []column[*mobulav1.TaskInfo] {
 	type row = *mobulav1.TaskInfo
 	return slices.Concat([]column[row]{
@@ -43,7 +59,9 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"STATE", "", func(t row) any { return taskState(t) }},
 		{"", "state", func(t row) any { return short(t.GetState()) }},
 		{"", "infeasible", func(t row) any { return t.GetInfeasible() }},
-		{"ATTEMPT", "attempt", func(t row) any { return t.GetAttempt() }},
+		{"ATTEMPT", "", func(t row) any { return taskAttempt(t) }},
+		{"", "attempt", func(t row) any { return t.GetAttempt() }},
+		{"", "speculation", func(t row) any { return speculationOf(t) }},
 		{"AGE", "submitted", func(t row) any { return stamp(t.GetSubmittedUnixNs()) }},
 		{"WAITED", "", func(t row) any { return waitTime(t) }},
 		{

@@ -1,7 +1,7 @@
 <!-- The newest tasks that match. A node scans all its objects for this list, so it is loaded again only when the user asks. -->
 <script lang="ts">
 import type { ListTasksRequestJson, TaskInfoJson } from "../gen/mobula/v1/state_pb";
-import { duration, flags, num, shortName, size, time, words } from "../lib/format";
+import { attempt, duration, flags, num, shortName, size, time, words } from "../lib/format";
 import { hex } from "../lib/ids";
 import { poll, useSource } from "../lib/query.svelte";
 import { CLUSTER } from "../source/methods";
@@ -52,6 +52,7 @@ function runTime(task: TaskInfoJson): number | undefined {
 
 {#snippet link(task: TaskInfoJson)}<Id kind="task" id={task.taskId} />{/snippet}
 {#snippet status(task: TaskInfoJson)}<Status of={task.infeasible ? "infeasible" : task.state} />{/snippet}
+{#snippet attemptOf(task: TaskInfoJson)}{attempt(task)}{/snippet}
 {#snippet worker(task: TaskInfoJson)}<Id kind="worker" id={task.workerId} label={task.pid} />{/snippet}
 {#snippet node(task: TaskInfoJson)}<Id kind="node" id={task.nodeId} />{/snippet}
 
@@ -76,7 +77,7 @@ function runTime(task: TaskInfoJson): number | undefined {
           { name: "Run time", value: runTime, format: duration },
           { name: "CPU time", value: (task) => task.use && num(task.use.cpuNs), format: duration },
           { name: "Peak memory", value: (task) => task.use && num(task.use.peakMemoryBytes), format: size },
-          { name: "Attempt", value: (task) => task.attempt, format: String },
+          { name: "Attempt", value: (task) => task.attempt, cell: attemptOf },
           { name: "Worker", cell: worker },
           { name: "Node", cell: node },
           { name: "Error", value: (task) => task.error?.split("\n")[0]?.slice(0, 200), wide: true },

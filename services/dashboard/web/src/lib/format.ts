@@ -132,3 +132,9 @@ export function labels(pairs: Record<string, string> | undefined): string {
 export function flags(values: Record<string, string | undefined>): string[] {
   return Object.entries(values).flatMap(([flag, value]) => (value ? [`--${flag}`, value] : []));
 }
+
+/** Returns the number of a task's attempt, and the reason for its extra attempt if it has had one. */
+export function attempt(task: { attempt?: number; speculation?: string }): string {
+  const reason = task.speculation?.replace("SPECULATION_REASON_", "").replace("_", " ").toLowerCase();
+  return reason ? `${task.attempt} (${reason})` : String(task.attempt ?? "");
+}

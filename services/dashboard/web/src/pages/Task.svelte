@@ -15,7 +15,7 @@ import Log from "../components/Log.svelte";
 import Phases from "../components/Phases.svelte";
 import Status from "../components/Status.svelte";
 import Use from "../components/Use.svelte";
-import { labels, language, resources, shortName, time } from "../lib/format";
+import { attempt, labels, language, resources, shortName, time } from "../lib/format";
 import { base64, short } from "../lib/ids";
 import { query, useSource } from "../lib/query.svelte";
 import { href } from "../lib/router.svelte";
@@ -57,7 +57,7 @@ let force = $state(false);
       {#if task.nodeId}<Fact label="Node"><Id kind="node" id={task.nodeId} /></Fact>{/if}
       {#if task.placementGroupId}<Fact label="Placement group"><Id kind="group" id={task.placementGroupId} /></Fact>{/if}
       <Fact label="Submitted" text={time(task.submittedUnixNs)} />
-      <Fact label="Attempt" text={task.attempt} />
+      <Fact label="Attempt" text={attempt(task)} />
       <Fact label="Resources" text={resources(task.resources)} />
       <Use of={task.use} />
       <Fact label="Function" text={`${task.function} (${language(task.language)})`} />
