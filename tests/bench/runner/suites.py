@@ -206,6 +206,9 @@ SUITES = {
         build=[go_build("durable"), "make .bin/initdb.built"],
     ),
     "spot": Suite([drop_in("spot/measure.py measure"), script("Ray", "spot/measure.py measure")], ["ray", "numpy"]),
+    "speculation": Suite(
+        [script("Mobula", "speculation/measure.py measure", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")]
+    ),
     "transfers": Suite(compared("transfers/measure.py", "shuffle", "broadcast"), ["ray"]),
     "network": Suite(network(), ["ray", "torch", "numpy"], [go_build("network/program")], minutes=60),
     "sharing": Suite(compared("sharing/measure.py", "measure"), ["ray"]),
