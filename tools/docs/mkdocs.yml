@@ -30,6 +30,7 @@ extra:
     tests/bench/results/handles.md: benchmarks/handles.md
     tests/bench/results/durable.md: benchmarks/durable.md
     tests/bench/results/spot.md: benchmarks/spot.md
+    tests/bench/results/speculation.md: benchmarks/speculation.md
     tests/bench/results/transfers.md: benchmarks/transfers.md
     tests/bench/results/network.md: benchmarks/network.md
     tests/bench/results/sharing.md: benchmarks/sharing.md
@@ -170,6 +171,7 @@ nav:
       - clusters/long-jobs.md
       - clusters/sharing.md
       - clusters/greedy-work.md
+      - clusters/slow-machines.md
       - clusters/remote-drivers.md
       - clusters/services.md
       - clusters/inspecting.md
@@ -238,6 +240,7 @@ nav:
           - reference/options.md
           - reference/limits.md
           - reference/scheduling.md
+          - reference/speculation.md
           - reference/placement-groups.md
           - reference/actor-lifetimes.md
           - reference/actor-state.md
@@ -280,6 +283,7 @@ nav:
           - benchmarks/handles.md
           - benchmarks/durable.md
           - benchmarks/spot.md
+          - benchmarks/speculation.md
           - benchmarks/transfers.md
           - benchmarks/network.md
           - benchmarks/sharing.md
