@@ -47,7 +47,7 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 		return "the attempt that has submitted it was cancelled after a link had closed"
 	}
 	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled && reader == x.owner() &&
-		x.parent.work.op.Speculative > 0 {
+		h.hasRival(x.parent.work) {
 		return "the attempt that has submitted it has lost"
 	}
 	if in := x.parent.incarnation; kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && in != nil && in.ended != 0 &&

@@ -27,7 +27,7 @@ func (h *history) hasLostCreator(x *work) bool {
 			in.ended != 0 && (in.actor.kills > 0 || in.actor.abandoned != "" ||
 				x.op.Kind == scenario.Group && !h.leavesGroupsToJob(in, p.node))
 	}
-	return died && r.finished == 0 || r.work.abandoned != ""
+	return (died || h.hasRival(r.work)) && r.finished == 0 || r.work.abandoned != ""
 }
 
 // leavesGroupsToJob reports whether an incarnation on a node has exited in an orderly way, and whether the node has had
@@ -220,6 +220,11 @@ func (w *world) orphans(fail failure) {
 				reached[named] = true
 			}
 		}
+		if reached[x] && x.op.Kind == scenario.Put {
+			for _, inside := range x.contains {
+				reached[inside] = true
+			}
+		}
 	}
 	// A node cannot tell which work in a process holds a ref, unless an actor has the process to itself.
 	for _, x := range h.works {
@@ -252,8 +257,7 @@ func (h *history) checkCancellation(r *run) {
 	}
 	lostItsSubmitter := slices.ContainsFunc(h.handlers(x), (*node).isDown) ||
 		slices.ContainsFunc(h.hops(x), func(hop hop) bool { return hop.link.broken })
-	hasRival := x.op.Speculative > 0 && len(h.hosts(x)) > 1
-	if h.reasonToStop(x) == "" && !lostItsSubmitter && !x.parent.cancelled && !hasRival {
+	if h.reasonToStop(x) == "" && !lostItsSubmitter && !x.parent.cancelled && !h.hasRival(x) {
 		h.report(liveWorkStops, x, "%v is stopped", r)
 	}
 }

@@ -25,6 +25,9 @@ const (
 // that number in the place of an item's index.
 func attemptNumber(r *run) uint32 { return uint32(slices.Index(r.work.runs, r) + 1) }
 
+// hasRival reports whether a task with the option has been given to several nodes, so that an attempt may have lost.
+func (h *history) hasRival(x *work) bool { return x.op.Speculative > 0 && len(h.hosts(x)) > 1 }
+
 // checkExtraStart is called before a run is added to its work.
 func checkExtraStart(h *history, r *run) {
 	x := r.work

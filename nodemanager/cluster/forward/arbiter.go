@@ -26,7 +26,7 @@ const kindsMax = 1024
 //   - A node never has two attempts of a task that this node still waits for.
 type Arbiter struct {
 	*kernel.Shared
-	tasks    *execution.TaskTable
+	orphans  *execution.OrphanTable
 	activity *observation.ActivityRecorder
 }
 
@@ -51,7 +51,7 @@ func (ar *Arbiter) Keep(t *kernel.Task) {
 	}
 	l := other.ForwardedTo()
 	if l == nil {
-		ar.tasks.Cancel(other, false, true, anotherAttemptContinues)
+		ar.orphans.CancelLoser(other, anotherAttemptContinues)
 		return
 	}
 	if other.Run != 0 {

@@ -20,13 +20,14 @@ import (
 // as it is sent.
 //
 // Invariants:
-//   - No reader on this node sees the outcome of an attempt that the owner has not accepted.
+//   - No reader on this node sees the outcome of an attempt that a live owner has not accepted. Without its owner,
+//     the attempt is an orphan like any other, whose holders get its results.
 //   - The readers of an attempt that has lost get the outcome from the owner.
 //   - A question has no time limit of its own: it ends with its answer, or when its link closes.
 type ResultCommitter struct {
 	*kernel.Shared
 	objects *objects.Table
-	tasks   *execution.TaskTable
+	orphans *execution.OrphanTable
 	peers   *peers.Links
 	remote  *remoteobjects.Table
 
@@ -53,6 +54,8 @@ func (rc *ResultCommitter) Commit(t *kernel.Task, values []*ownership.Value, fin
 		rc.Loop.Locked(func() {
 			switch {
 			case rc.waiting[t] == nil || rc.Loop.Closing():
+			case err != nil && (l.SaidGoodbye || rc.peers.IsDead(l)):
+				rc.publish(t, u)
 			case err != nil:
 				rc.withdraw(t, ownerUnreachable(t, l))
 			case reply.GetError() != nil:
@@ -64,7 +67,7 @@ func (rc *ResultCommitter) Commit(t *kernel.Task, values []*ownership.Value, fin
 	})
 }
 
-// publish resolves the results that the owner has accepted.
+// publish resolves the results of an attempt.
 func (rc *ResultCommitter) publish(t *kernel.Task, u *unpublished) {
 	delete(rc.waiting, t)
 	t.NoteCommitted()
@@ -120,7 +123,7 @@ func (rc *ResultCommitter) withdraw(t *kernel.Task, why *mobulav1.ErrorValue) {
 		u.finish()
 		return
 	}
-	rc.tasks.Cancel(t, false, true, anotherAttemptContinues)
+	rc.orphans.CancelLoser(t, anotherAttemptContinues)
 }
 
 // Leftovers counts the outcomes that wait for an answer.

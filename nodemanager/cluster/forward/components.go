@@ -64,7 +64,7 @@ func New(
 		actors: x.Actors, peers: p.Links, remote: r.Table, lineage: r.Lineage, router: c.Router, specs: c.Specs,
 		copies: r.Copies,
 	}
-	c.Arbiter = &Arbiter{Shared: k.Shared, tasks: x.Tasks, activity: ob.Activity}
+	c.Arbiter = &Arbiter{Shared: k.Shared, orphans: x.Orphans, activity: ob.Activity}
 	rooms := &roomFinder{Shared: k.Shared, peers: p.Links, remote: r.Table, nodes: c.Nodes}
 	declines := &decliner{Shared: k.Shared, tasks: x.Tasks, actors: x.Actors}
 	c.Spillback = &Spillback{
@@ -92,7 +92,7 @@ func New(
 		rooms: rooms, decliner: declines, arbiter: c.Arbiter, watched: make(map[*kernel.Job]bool),
 	}
 	c.Committer = &ResultCommitter{
-		Shared: k.Shared, objects: o.Table, tasks: x.Tasks, peers: p.Links, remote: r.Table,
+		Shared: k.Shared, objects: o.Table, orphans: x.Orphans, peers: p.Links, remote: r.Table,
 		waiting: make(map[*kernel.Task]*unpublished),
 	}
 	return c

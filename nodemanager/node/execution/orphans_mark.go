@@ -62,6 +62,15 @@ func (op *OrphanTable) OnLinkEnded(l *kernel.Link) {
 	}
 }
 
+// CancelLoser cancels an attempt of this node that has lost against another one. What it has submitted is not cancelled
+// with it, because other work may hold those refs, and a call may be changing its actor. That work becomes orphans.
+func (op *OrphanTable) CancelLoser(t *kernel.Task, predicate string) {
+	if w := t.Worker(); w != nil && t.Run != 0 {
+		op.markWorkOf(creator{worker: w, task: t})
+	}
+	op.tasks.Cancel(t, false, false, predicate)
+}
+
 // OnActorLost marks the work of an incarnation that was killed on this node. OnProcessLost handles a crash.
 func (op *OrphanTable) OnActorLost(a *kernel.Actor, cause *mobulav1.ErrorValue) {
 	if a.Creation == nil {

@@ -23,7 +23,7 @@ func Generate(seed uint64) *Scenario {
 		g.broadcastProgram(s)
 		return s
 	}
-	if IsSpeculationSeed(seed) {
+	if IsSpeculationSeed(seed) && seed%3 != 0 {
 		g.speculationProgram(s)
 		return s
 	}
@@ -41,7 +41,9 @@ func Generate(seed uint64) *Scenario {
 	for i := range pick(g, 1, 1, 2, 2, 3) {
 		s.Jobs = append(s.Jobs, g.job(i))
 	}
-	s.Faults = g.faults(s)
+	if s.Faults = g.faults(s); IsSpeculationSeed(seed) {
+		g.allowExtraAttempts(s)
+	}
 	return s
 }
 

@@ -99,3 +99,26 @@ func (g *generator) speculativeTask(kind Op, usual time.Duration) Op {
 	}
 	return o
 }
+
+// allowExtraAttempts gives the option to most repeatable tasks of an ordinary program, and frees them from their nodes.
+// Three quick tasks of each kind come first, so that every task which sleeps for long enough counts as slow.
+func (g *generator) allowExtraAttempts(s *Scenario) {
+	if s.JobBytes != 0 { // The program aims at its budgets, which extra attempts would change.
+		return
+	}
+	s.SlowNode, s.Slowdown = g.node(), 2
+	kind := Op{Kind: Task, On: Spread, Retries: 3, Speculative: 2, Isolated: true}
+	for o := range s.Ops() {
+		if o.Kind == Task && o.Retries > 0 && o.Items == 0 && o.Group == 0 && !o.Hard && g.chance(80) {
+			o.On, o.Retries, o.Speculative, o.Isolated, o.CPU = kind.On, kind.Retries, kind.Speculative, true, false
+		}
+	}
+	for i := range s.Jobs {
+		first := new(script)
+		for range 3 {
+			kind.ID = g.newOp(Task).ID
+			g.apply(first, Get, first.add(kind))
+		}
+		s.Jobs[i].Script = append(first.ops, s.Jobs[i].Script...)
+	}
+}
