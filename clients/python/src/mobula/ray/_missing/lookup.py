@@ -47,7 +47,9 @@ def _exported(package: str, name: str) -> object:
 
 @functools.cache
 def _stand_in(path: str, is_type_variable: bool) -> object:
-    return TypeVar(path.rpartition(".")[2]) if is_type_variable else placeholder.create(path)
+    if is_type_variable:
+        return TypeVar(path.rpartition(".")[2])  # pyright: ignore[reportGeneralTypeIssues]
+    return placeholder.create(path)
 
 
 def module(name: str, frame: FrameType) -> ModuleSpec | None:
