@@ -16,6 +16,7 @@ from mobula._network_bench.payload import payloads
 from mobula._network_bench.peer import Peer
 from mobula._network_bench.team import Team
 from network.gloo import GlooPeer
+from network.weights import Sampler, dense_update, sparse_update
 
 PREFIX = "network-sample:"
 STARTING = "starting"
@@ -56,9 +57,10 @@ def all_but_one(team: Team, load: Load) -> Sample:
 def main(system: str, size: str, part: str, rate: str, *cases: str) -> None:
     module = "ray" if system == "Ray" else "mobula"
     importlib.import_module(f"{module}.util.scheduling_strategies")
-    team = Team(importlib.import_module(module), "auto", _TIMEOUT_SECONDS, GlooPeer if system == "gloo" else Peer)
+    peer = {"gloo": GlooPeer, "Mobula": Sampler}.get(system, Peer)
+    team = Team(importlib.import_module(module), "auto", _TIMEOUT_SECONDS, peer)
     measures = {name: pattern.measure for name, pattern in PATTERNS.items()}
-    measures |= {"plain_tcp": plain_tcp, "all_but_one": all_but_one}
+    measures |= {case.__name__: case for case in (plain_tcp, all_but_one, sparse_update, dense_update)}
     try:
         team.connect()
         team.nodes = [node["NodeID"] for node in team.other_nodes()]

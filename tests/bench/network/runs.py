@@ -20,7 +20,7 @@ from network.lab import Lab, Setup, lab
 GO_PROGRAM = BUILT / "program"
 _COLLECTIVES = ["allreduce", "broadcast", "small_allreduce", "small_allreduce_plain"]
 CASES = {
-    "Mobula": ["plain_tcp", *PATTERNS, "go_program", "slow_reader", "power_cut"],
+    "Mobula": ["plain_tcp", *PATTERNS, "sparse_update", "dense_update", "go_program", "slow_reader", "power_cut"],
     "Ray": [*(name for name in PATTERNS if name not in _COLLECTIVES), "slow_reader"],
     "gloo": [name for name in _COLLECTIVES if name != "small_allreduce"],
 }
