@@ -93,7 +93,7 @@ class TableWriting(Writing):
         if keeps is not None and not isinstance(keeps, bool):
             raise TypeError(f"keep_missing_columns must be True or False, not {keeps!r}")
         removal = None if overwrite_filter is None else _removal(overwrite_filter, is_case_sensitive)
-        compute = Compute.of("WriteIceberg", options)
+        compute = Compute.of("WriteIceberg", options, writes=True)
         table = _existing_iceberg_table(table_identifier, catalog_kwargs)
         keys = upsert_keys(table, further.get("join_cols"), is_case_sensitive) if chosen == SaveMode.UPSERT else ()
         branch = further.get("branch") or "main"
@@ -196,7 +196,7 @@ class TableWriting(Writing):
             "data_storage_version": data_storage_version,
             "storage_options": None if storage_options is None else dict(storage_options),
         }
-        run = self._runner(Compute.of("WriteLance", options))
+        run = self._runner(Compute.of("WriteLance", options, writes=True))
         transaction = LanceTransaction(location(path), chosen, given, arguments, run, Provenance.of(self._plan).reads)
         self._write_table(TableSink("Lance", chosen, transaction, min(min_rows_per_file, max_rows_per_file)), options)
 

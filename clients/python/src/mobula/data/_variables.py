@@ -1,4 +1,4 @@
-"""Ray Data's environment variables that change results. A value that cannot be used gives a warning and no error."""
+"""The environment variables of datasets. A value that cannot be used gives a warning and no error."""
 
 from __future__ import annotations
 
@@ -26,7 +26,15 @@ def has_arrow_frames() -> bool:
 
 def actor_init_deaths() -> int:
     """Returns the default of ``DataContext.max_consecutive_actor_init_deaths``."""
-    name = "RAY_DATA_MAX_CONSECUTIVE_ACTOR_INIT_DEATHS"
+    return _integer("RAY_DATA_MAX_CONSECUTIVE_ACTOR_INIT_DEATHS")
+
+
+def speculative_attempts() -> int:
+    """Returns the default of ``DataContext.speculative_attempts``, which is also the default of the job's tasks."""
+    return _integer("MOBULA_SPECULATIVE_ATTEMPTS")
+
+
+def _integer(name: str) -> int:
     try:
         return int(os.environ.get(name) or 0)
     except ValueError:

@@ -16,7 +16,7 @@ from mobula.data._blocks.tables import Block
 from mobula.data._blocks.unify import BlockSchema
 from mobula.data._engine.compute import Compute, ComputeOptions
 from mobula.data._engine.plan import Node, then
-from mobula.data._engine.task import RESIZE, Step, TaskContext
+from mobula.data._engine.task import RESIZE, TaskContext, WriteStep
 from mobula.data._errored_rows import ErrorFolder
 from mobula.data._io import encoders
 from mobula.data._io.paths import Path
@@ -99,14 +99,15 @@ class Writing(Results):
     def _write(self, plan: Node, datasink: Datasink[T], options: Mapping[str, object]) -> None:
         name = f"Write{datasink.get_name()}"
         refuse_hooks(datasink, "min_bytes_per_write")
-        compute = Compute.of(name, options if datasink.supports_distributed_writes else on_this_node(options))
+        placed = options if datasink.supports_distributed_writes else on_this_node(options)
+        compute = Compute.of(name, placed, writes=True)
         self._check_error_folder(datasink)
         if self.context.checkpoint_config is not None:
             from mobula.data._resume.write import CheckpointedWrite
 
             CheckpointedWrite(self.context, plan, datasink, compute, self._running).run()
             return
-        step = Step(
+        step = WriteStep(
             name,
             partial(_write, datasink),
             datasink.min_rows_per_write or 0,

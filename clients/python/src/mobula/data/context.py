@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, cast
 
+from mobula._library_api.calls import check_task
 from mobula._library_api.dataset_checkpoints import DatasetCheckpointConfig
 from mobula._library_api.ray_options import refuse_attributes
 from mobula._library_api.storage import TRANSIENT_ERRORS
@@ -19,7 +20,7 @@ from mobula.data.checkpoint import CheckpointConfig
 
 __all__ = ["AutoscalingConfig", "ShuffleStrategy", "DataContext", "ExecutionOptions", "ExecutionResources"]
 
-_NONE_MEANS_DEFAULT = ("max_consecutive_actor_init_deaths", "custom_execution_callback_classes")
+_NONE_MEANS_DEFAULT = ("max_consecutive_actor_init_deaths", "custom_execution_callback_classes", "speculative_attempts")
 
 
 @refuse_attributes(
@@ -126,6 +127,8 @@ class DataContext(Settings):
         max_consecutive_actor_init_deaths: how many actors of a pool may fail in a row while they start. Each is
             replaced by a new actor. -1 means no limit.
         custom_execution_callback_classes: subclasses of Ray's ``ExecutionCallback``. Each run gets an instance of each.
+        speculative_attempts: how many extra attempts a task of a read or a map may get while it is slow or its node is
+            silent. Writes and pools of actors get none. The default is ``MOBULA_SPECULATIVE_ATTEMPTS``, or else 0.
     """
 
     target_max_block_size: int | None = 16 << 20
@@ -146,6 +149,7 @@ class DataContext(Settings):
     enable_arrow_backed_pandas_conversion: bool = field(default_factory=_variables.has_arrow_frames)
     max_consecutive_actor_init_deaths: int = field(default_factory=_variables.actor_init_deaths)
     custom_execution_callback_classes: list[type] = field(default_factory=list)
+    speculative_attempts: int = field(default_factory=_variables.speculative_attempts)
 
     _OWNER = "DataContext"
     _current: ClassVar[DataContext | None] = None
@@ -172,6 +176,8 @@ class DataContext(Settings):
             isinstance(value, list | tuple) and all(isinstance(kind, type) for kind in value)
         ):
             raise TypeError(f"{name} must be a list of classes, not {value!r}")
+        if name == "speculative_attempts":
+            check_task({name: value}, in_options=False, is_generator=False)
         if name == "errored_rows_path" and not isinstance(value, str | os.PathLike | None):
             raise TypeError(f"errored_rows_path must be a folder, a URI or None, not {value!r}")
         if name == "retried_io_errors" and not (

@@ -103,6 +103,7 @@ TABLE = Table(
                 "test_actors_that_fail_while_they_start_are_replaced_up_to_a_limit"
             ),
             "custom_execution_callback_classes": Tested("test_execution_callbacks_are_told_the_events_of_each_run"),
+            "speculative_attempts": Tested("test_a_slow_task_is_overtaken_and_only_the_winner_counts"),
             "enable_progress_bars": Tested("test_a_terminal_shows_a_progress_bar"),
             " ".join(_settings.LOGGING_HINTS): Hint("It only chooses what Ray prints and measures."),
             " ".join(_settings.ENGINE_HINTS): Hint(
@@ -139,6 +140,7 @@ TABLE = Table(
         "ComputeOptions": {
             "compute concurrency": _WORKERS,
             "priority": Tested("test_the_priority_of_an_operator_orders_it_within_its_job"),
+            "speculative_attempts": Tested("test_the_setting_skips_what_cannot_run_twice_and_the_option_refuses_it"),
             "memory_limit": Tested("test_an_operator_over_its_memory_limit_fails"),
             "time_limit": Tested("test_a_time_limit_stops_a_slow_function_but_ignores_a_slow_reader"),
             "retry_delay retry_delay_max": Tested("test_an_operator_pauses_before_a_retry"),

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from mobula._library_api.calls import check_actor, check_method_call, check_task, is_only_of_calls
 from mobula._library_api.ray_options import ray_keywords
 from mobula.data._arguments import check_count, check_known
+from mobula.util.scheduling_strategies import NodeAffinitySchedulingStrategy, PlacementGroupSchedulingStrategy
 
 if TYPE_CHECKING:
     from mobula.util.scheduling_strategies import SchedulingStrategyT
@@ -89,6 +90,8 @@ class ComputeOptions(TypedDict, total=False):
         retry_delay_max: the seconds up to which that pause grows. By default it does not grow.
         time_limit: the seconds for which each task may run. A task may process many batches. A pool of actors refuses
             this option. By default there is no limit.
+        speculative_attempts: how many extra attempts a task may get while it is slow or its node is silent. Writes and
+            pools of actors refuse a number above 0. The default is ``DataContext.speculative_attempts``.
         priority: the order among the waiting work of the same job. The default is 0.
         max_restarts: how often an actor is restarted. By default, it is restarted as long as its calls make progress.
         max_task_retries: how often a call of an actor is retried if the actor dies. The default is as for
@@ -115,6 +118,7 @@ class ComputeOptions(TypedDict, total=False):
     retry_delay: float | None
     retry_delay_max: float | None
     time_limit: float | None
+    speculative_attempts: int | None
     priority: int | None
     max_restarts: int | None
     max_task_retries: int | None
@@ -130,7 +134,7 @@ class Compute:
     options: Mapping[str, Any] = field(default_factory=dict)
 
     @classmethod
-    def of(cls, operator: str, given: Mapping[str, Any], *, is_class: bool = False) -> Compute:
+    def of(cls, operator: str, given: Mapping[str, Any], *, is_class: bool = False, writes: bool = False) -> Compute:
         """Reads the ComputeOptions of an operator. Raises TypeError or ValueError if they are invalid."""
         options = {
             **(given.get("ray_remote_args") or {}),
@@ -139,6 +143,7 @@ class Compute:
         check_known(operator, options, ComputeOptions.__annotations__)
         options.pop("ray_remote_args", None)
         strategy = _strategy(options.pop("compute", None), options.pop("concurrency", None), is_class)
+        attempts = options.pop("speculative_attempts", None)
         if isinstance(strategy, ActorPoolStrategy):
             if strategy.enable_true_multi_threading is False:
                 options.pop("max_concurrency", None)
@@ -155,7 +160,20 @@ class Compute:
             raise ValueError(f"{operator} runs a class in actors: give concurrency=n or compute=ActorPoolStrategy(...)")
         else:
             check_task(options, in_options=False, is_generator=True)
+        if attempts is not None:
+            check_task({"speculative_attempts": attempts}, in_options=False, is_generator=False)
+            obstacle = "two attempts would write at the same time" if writes else obstacle_to_speculation(options)
+            if isinstance(strategy, ActorPoolStrategy):
+                obstacle = "it runs in actors, which never run twice"
+            if attempts and obstacle:
+                raise ValueError(f"{operator} cannot have speculative_attempts, because {obstacle}: remove the option")
+            if attempts or not obstacle:
+                options["speculative_attempts"] = attempts
         return cls(strategy, options)
+
+    def without_speculation(self) -> Compute:
+        """Returns the same options for tasks that must not have extra attempts."""
+        return self if self.pool else replace(self, options={**self.options, "speculative_attempts": 0})
 
     @property
     def pool(self) -> ActorPoolStrategy | None:
@@ -177,6 +195,18 @@ class Compute:
 
 
 DEFAULT = Compute()
+
+
+def obstacle_to_speculation(options: Mapping[str, Any]) -> str | None:
+    """Returns why tasks with these options cannot have extra attempts, or None if they can."""
+    strategy = options.get("scheduling_strategy")
+    if options.get("max_retries") == 0:
+        return "max_retries=0 allows only one attempt"
+    if isinstance(strategy, NodeAffinitySchedulingStrategy):
+        return "its tasks are bound to one node"
+    if isinstance(strategy, PlacementGroupSchedulingStrategy):
+        return "it runs in a placement group"
+    return None
 
 
 def split_pool_options(options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -27,6 +27,7 @@ from mobula.data._blocks.columns import Array
 from mobula.data._blocks.keys import Order
 from mobula.data._blocks.tables import Block
 from mobula.data._engine import category_keys
+from mobula.data._engine.compute import DEFAULT
 from mobula.data._engine.parts import Part, Slicer, Work, common_schema, count_rows, gather, with_one_schema
 from mobula.data._engine.plan import Node, Producer, loading, then
 from mobula.data._engine.position import Layout, checksum
@@ -145,8 +146,9 @@ class Exchange:
             for at, (side, assign, deciding) in enumerate(zip(self.sides, assigns, self._deciding, strict=True)):
                 cuts = self._cuts(side, assign, deciding)
                 forecast = Forecast(total=partial(Total, count_rows(side)))
+                compute = DEFAULT.without_speculation()  # A task gives more shards than it could return at once.
                 for part in self._holding(
-                    run_stage(self._run, f"{self._name}: partition", cuts, (), forecast=forecast)
+                    run_stage(self._run, f"{self._name}: partition", cuts, (), compute, forecast)
                 ):
                     shards[part.partition][at].append(replace(part, partition=0))
             # The origin of each shard includes the layout, and is verified when the shard is loaded.

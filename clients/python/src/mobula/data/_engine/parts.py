@@ -6,7 +6,7 @@ import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, cast
 
 import mobula
 from mobula.data._blocks import categories, tables, unify
@@ -82,7 +82,8 @@ class Part:
                 error.add_note(_NOT_RECONSTRUCTED)
             raise
         if self.origin is not None:
-            origin, block = block
+            # A task that ran again may have returned None in place of this block (speculation.py).
+            origin, block = cast(Any, block or (None, None))
             if origin != self.origin or (self.stored_rows is not None and len(block) != self.stored_rows):
                 raise RecomputationError(
                     "a block was lost with its node, and a function gave other rows when it ran again, "

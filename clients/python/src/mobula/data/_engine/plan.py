@@ -14,7 +14,7 @@ from mobula.data._engine.compute import DEFAULT, Compute
 from mobula.data._engine.parts import Part, Slicer, Work, common_schema, count_rows, gather, gathered, with_one_schema
 from mobula.data._engine.run import Run
 from mobula.data._engine.stage import run_stage
-from mobula.data._engine.task import Step, first_rows
+from mobula.data._engine.task import Step, WriteStep, first_rows
 from mobula.data._lazy import pa
 from mobula.data._progress.tracker import Forecast, Total, combined
 
@@ -238,10 +238,12 @@ class Map(Node):
 def then(node: Node, steps: Sequence[Step], compute: Compute = DEFAULT) -> Map:
     """Returns the node that applies steps to the output of another node.
 
-    The steps run in that node's tasks, unless they need other resources or more rows.
+    The steps run in that node's tasks, unless they need other resources or more rows. A write does not run in tasks for
+    which the program has asked for extra attempts.
     """
     if isinstance(node, Map):
-        rides_along = steps[0].light and compute == DEFAULT
+        ends_speculation = isinstance(steps[0], WriteStep) and node.compute.options.get("speculative_attempts")
+        rides_along = steps[0].light and compute == DEFAULT and not ends_speculation
         alike = compute == node.compute and not compute.pool
         has_rows = not steps[0].batch_rows or all(step.light and step.keeps_rows for step in node.steps)
         if (rides_along or alike) and has_rows:

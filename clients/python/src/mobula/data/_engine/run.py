@@ -21,9 +21,10 @@ from mobula.data._engine.callbacks import Callbacks
 from mobula.data._engine.compute import Compute
 from mobula.data._engine.cpus import CHECK_S, CpuPolicy
 from mobula.data._engine.growth import Growth
+from mobula.data._engine.speculation import BLOCKS_MAX, FULL_BLOCKS_MAX, extra_attempts
 from mobula.data._engine.stats import RunStats
 from mobula.data._engine.task import Step, refusing_pickles
-from mobula.data._engine.workers import Pool, Tasks, Workers
+from mobula.data._engine.workers import Pool, SpeculativeTasks, Tasks, Workers
 from mobula.data._errors import TooManyErroredRowsError
 from mobula.data._progress.monitor import Monitor
 from mobula.data.context import DataContext
@@ -153,6 +154,8 @@ class Run:
             self._balancer.pool_started(compute)
             deaths_max = self._context.max_consecutive_actor_init_deaths
             return Pool(name, steps, compute.options, compute.pool, width, deaths_max)
+        if attempts := extra_attempts(self._context.speculative_attempts, steps, compute):
+            return SpeculativeTasks(name, steps, compute.options, width, cpus, attempts)
         return Tasks(name, steps, compute.options, width, cpus)
 
     def cpu_policy(self, compute: Compute) -> CpuPolicy:
@@ -211,6 +214,21 @@ class Run:
     def _warn(self, message: str, *args: object) -> None:
         with self.progress.paused():
             logger.warning(message, *args)
+
+    def warn_of_large_output(self, name: str) -> None:
+        """Says that a task of a stage gives too much output to have extra attempts."""
+        self._warn(
+            "a task of %s gives more than %d blocks or %.1f MiB, so it runs again without speculative attempts: "
+            "divide its input into more blocks, or raise DataContext.target_max_block_size",
+            name,
+            BLOCKS_MAX,
+            FULL_BLOCKS_MAX * self.block_bytes / (1 << 20),
+        )
+
+    @property
+    def may_tolerate_errors(self) -> bool:
+        """Whether the run may continue after a task has raised an exception."""
+        return self._context.max_errored_blocks != 0
 
     def tolerates(self, name: str, error: Exception) -> bool:
         """Counts the error of a task, and reports whether the run continues without the task's remaining rows."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 import mobula
 from mobula.data._engine.bad_rows import BadRow
@@ -15,10 +15,11 @@ from mobula.data._engine.parts import Part, Work
 from mobula.data._engine.position import Position
 from mobula.data._engine.run import Run
 from mobula.data._engine.schemas import SchemaCheck
+from mobula.data._engine.speculation import Manifest
 from mobula.data._engine.stats import StageStats
 from mobula.data._engine.stream import Label, Receiver
 from mobula.data._engine.task import Step, TaskContext, choose
-from mobula.data._engine.workers import Stream
+from mobula.data._engine.workers import SpeculativeTasks, Stream, is_ready
 from mobula.data._progress.meter import Count
 from mobula.data._progress.reports import Channel
 from mobula.data._progress.tracker import NO_FORECAST, Forecast
@@ -50,6 +51,7 @@ class _Task:
     rows: int = 0  # The rows counted up to its last resumable position.
     later_rows: int = 0
     may_await_cpu: bool = False  # Its current stream reserves a CPU, and has given nothing yet.
+    must_stream: bool = False  # It has failed to return its blocks at once (speculation.py).
     has_ended: bool = False
     is_resuming: bool = False  # It was restarted, and its new stream has given nothing yet.
     bad_rows: list[BadRow] = field(default_factory=list)  # Used only if bad rows are returned with the output.
@@ -96,6 +98,7 @@ class Stage:
         # waiting for them.
         self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
         self._deaths = Deaths()
+        self._returned = self._too_large = 0  # The tasks that have returned their blocks, and those that had too many.
         gives_results = any(step.prepare for step in steps) and not any(step.summarizes for step in steps)
         self._schemas = SchemaCheck(name) if run.enforces_schemas and gives_results else None
         steps = run.bad_rows.steps(steps)
@@ -135,7 +138,13 @@ class Stage:
     def _submit(self, task: _Task, position: Position) -> None:
         task.may_await_cpu = self.cpu_policy.reserves
         channel = Channel.of(task.key, self.workers.size_max, task.trail)
-        self._running[self.workers.start(task.work, task.context, position, channel)] = task
+        # If most tasks give too much output, the later ones do not try. A trail would count extra attempts as deaths.
+        may_return = self._too_large <= self._returned and not (task.must_stream or task.trail)
+        if isinstance(self.workers, SpeculativeTasks) and may_return:
+            self._running[self.workers.start_returning(task.work, task.context, channel)] = task
+        else:
+            task.must_stream = True
+            self._running[self.workers.start(task.work, task.context, position, channel)] = task
 
     def _start(self, work: Sequence[Work], index: int) -> _Task:
         receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
@@ -174,9 +183,12 @@ class Stage:
         awaited = self.awaited()
         for stream in mobula.wait(awaited, num_returns=len(awaited), timeout=0)[0]:
             task = self._running[stream]
-            while stream in self._running and stream._ready() and self._takes_from(task):
+            while stream in self._running and is_ready(stream) and self._takes_from(task):
                 try:
-                    self._take(task, stream)
+                    if isinstance(stream, mobula.ObjectRef):
+                        self._take_returned(task, stream)
+                    else:
+                        self._take(task, stream)
                 except (RayTaskError, TimeLimitExceededError) as error:
                     if not self._run.tolerates(self.stats.name, error):
                         raise
@@ -185,7 +197,38 @@ class Stage:
         while self._tasks and self._tasks[0].has_ended and not self._tasks[0].parts:
             self._tasks.popleft()
 
-    def _take(self, task: _Task, stream: Stream) -> None:
+    def _take_returned(self, task: _Task, result: mobula.ObjectRef[Manifest | None]) -> None:
+        """Takes the whole output of a task that returns its blocks, or runs the task again as a stream."""
+        assert isinstance(self.workers, SpeculativeTasks)
+        blocks = self.workers.blocks(result)
+        del self._running[result]
+        self.workers.ended(result)
+        try:
+            manifest = mobula.get(result)
+        except (RayTaskError, TimeLimitExceededError):
+            if not self._run.may_tolerate_errors:
+                raise
+            manifest = None  # Only a stream keeps the blocks that precede the error.
+        except DEATHS:
+            self._fail(task, result)
+            return
+        else:
+            if manifest is None:
+                if not self._too_large:
+                    self._run.warn_of_large_output(self.stats.name)
+                self._too_large += 1
+        if manifest is None:
+            task.must_stream = True
+            self._resume(task)
+            return
+        self._returned += 1
+        task.receiver.receive_all(manifest.labels, blocks[: len(manifest.labels)], manifest.ending)
+        for label in manifest.labels:
+            self._record(task, label)
+        self._count_bad_rows(task)
+        self._end(task)
+
+    def _take(self, task: _Task, stream: mobula.ObjectRefGenerator[Any]) -> None:
         ref = next(stream, None)
         receiver = task.receiver
         if ref is None or ref is stream._generator_ref:
@@ -205,8 +248,11 @@ class Stage:
             del self._running[stream]
             self.workers.abandon(stream)
             self._resume(task)
-        if receiver.bad_rows:
-            bad_rows, receiver.bad_rows = receiver.bad_rows, []
+        self._count_bad_rows(task)
+
+    def _count_bad_rows(self, task: _Task) -> None:
+        if bad_rows := task.receiver.bad_rows:
+            task.receiver.bad_rows = []
             self._store(task, bad_rows)
             self._run.bad_rows.add(bad_rows)
 
@@ -274,7 +320,7 @@ class Stage:
         if self.compute.pool or "num_cpus" in self.compute.options:
             return
         for stream, task in list(self._running.items()):
-            if task.may_await_cpu and not stream._ready():
+            if task.may_await_cpu and not is_ready(stream):
                 del self._running[stream]
                 self.workers.abandon(stream)
                 self._resume(task)

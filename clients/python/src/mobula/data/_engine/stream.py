@@ -12,7 +12,7 @@ from __future__ import annotations
 import threading
 import time
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Generator, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import mobula
@@ -52,6 +52,18 @@ class Label(NamedTuple):
     counted_rows: int
     bad_rows: Sequence[BadRow] = ()
 
+    def part(self, block: mobula.ObjectRef[Any]) -> Part:
+        """Returns the part for the block that the label describes."""
+        return Part(
+            block,
+            self.rows,
+            self.nbytes,
+            self.schema,
+            partition=self.partition,
+            origin=self.origin,
+            null_columns=self.null_columns,
+        )
+
     def matches(self, other: Label) -> bool:
         """Reports whether two labels, which may come from different attempts, describe interchangeable blocks."""
         return (self.origin, self.rows, self.schema, self.null_columns) == (
@@ -76,7 +88,7 @@ def run_steps(
     start: Position,
     channel: Channel,
     near: object = None,
-) -> Iterator[Any]:
+) -> Generator[Any, None, None]:
     """Yields the items of a task's stream.
 
     ``near`` is an argument only so that the task runs where that block is stored.
@@ -193,19 +205,18 @@ class Receiver:
         elif block is None:
             self._label = item
         else:
-            part = Part(
-                block,
-                item.rows,
-                item.nbytes,
-                item.schema,
-                partition=item.partition,
-                origin=item.origin,
-                null_columns=item.null_columns,
-            )
-            self._accept(part, item.origin.stop)
+            self._accept(item.part(block), item.origin.stop)
             self._note(item.bad_rows)
             return item
         return None
+
+    def receive_all(self, labels: Sequence[Label], blocks: Sequence[mobula.ObjectRef[Any]], ending: Ending) -> None:
+        """Takes the whole output of one attempt, instead of the items of a stream."""
+        for label, block in zip(labels, blocks, strict=True):
+            self.parts.append(label.part(block))
+            self._note(label.bad_rows)
+        self._note(ending.bad_rows)
+        self.is_complete = True
 
     def _note(self, bad_rows: Sequence[BadRow]) -> None:
         self.bad_rows += [bad for bad in bad_rows if bad.file not in self._bad_files]

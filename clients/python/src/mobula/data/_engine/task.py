@@ -84,6 +84,11 @@ class Step:
         return cls(name, partial(_each, function), keeps_rows=keeps_rows, light=light, unit="any")
 
 
+@dataclass(frozen=True, slots=True)
+class WriteStep(Step):
+    """A step with effects outside its task. Two attempts of that task never run at the same time."""
+
+
 def _each(function: Callable[[Block], Block], blocks: Iterable[Block], context: TaskContext) -> Iterator[Block]:
     return map(function, filter(lambda block: len(block) or block.num_columns, blocks))
 

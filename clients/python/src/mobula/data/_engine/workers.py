@@ -18,6 +18,7 @@ from mobula.data._engine.compute import ActorPoolStrategy, split_pool_options
 from mobula.data._engine.cpus import CpuPolicy
 from mobula.data._engine.parts import Work
 from mobula.data._engine.position import Position
+from mobula.data._engine.speculation import RETRY_VARIABLES, stage_function
 from mobula.data._engine.stream import ITEMS_PER_BLOCK, MapWorker, run_steps
 from mobula.data._engine.task import Step, TaskContext
 from mobula.data._progress.reports import Channel
@@ -25,11 +26,11 @@ from mobula.exceptions import ActorDiedError, ActorUnavailableError, RayError, R
 
 logger = logging.getLogger("mobula.data")
 
-Stream: TypeAlias = mobula.ObjectRefGenerator[Any]
+Stream: TypeAlias = mobula.ObjectRefGenerator[Any] | mobula.ObjectRef[Any]
+"""What a stage waits for: the stream of a task, or the manifest of a task that returns its blocks (speculation.py)."""
 
 _AHEAD = {"_generator_backpressure_num_objects": 2 * ITEMS_PER_BLOCK}
 _GRACE_S = 2.0
-_RETRY_VARIABLES = {"MOBULA_TASK_MAX_RETRIES", "RAY_TASK_MAX_RETRIES"}
 _ACTOR_DEFAULTS = {"num_cpus": 0, "max_restarts": 3, "max_task_retries": 3, "scheduling_strategy": "SPREAD"}
 
 
@@ -108,24 +109,27 @@ class Tasks:
         self, name: str, steps: Sequence[Step], options: Mapping[str, Any], width: int, cpus: CpuPolicy
     ) -> None:
         self.size_max = width
-        self.outlives_retries = "max_retries" not in options and not _RETRY_VARIABLES & os.environ.keys()
+        self.outlives_retries = "max_retries" not in options and os.environ.keys().isdisjoint(RETRY_VARIABLES)
         self._name = name
-        self._options = options
+        self._options = {name: value for name, value in options.items() if name != "speculative_attempts"}
         self._cpus = cpus
         self._steps = mobula.put(steps)
         self._imports = slow_imports.predict(steps)
         self._functions: dict[bool, Any] = {}
         self._running: set[Stream] = set()
 
+    def _task_options(self, reserves_cpu: bool) -> dict[str, Any]:
+        # An explicit strategy also keeps the tasks out of a placement group in which the reader runs.
+        defaults = (
+            {"scheduling_strategy": "DEFAULT"} if reserves_cpu else {"num_cpus": 0, "scheduling_strategy": "SPREAD"}
+        )
+        return {**defaults, **self._options}
+
     def _function(self, reserves_cpu: bool) -> Any:
         if reserves_cpu not in self._functions:
-            # An explicit strategy also keeps the tasks out of a placement group in which the reader runs.
-            defaults = (
-                {"scheduling_strategy": "DEFAULT"} if reserves_cpu else {"num_cpus": 0, "scheduling_strategy": "SPREAD"}
-            )
             name = self._name
             imports = self._imports
-            options = {**defaults, **self._options}
+            options = self._task_options(reserves_cpu)
             plain = all(isinstance(value, str | int | float) for value in options.values())
             self._functions[reserves_cpu] = (
                 _shared_remote_steps(name, imports, **options) if plain else _remote_steps(name, imports, options)
@@ -157,7 +161,7 @@ class Tasks:
 
     def abandon(self, stream: Stream) -> None:
         self.ended(stream)
-        _silence([stream._generator_ref])
+        _silence([_result_of(stream)])
         mobula.cancel(stream, force=True)
 
     def ended(self, stream: Stream) -> None:
@@ -167,13 +171,60 @@ class Tasks:
         return []
 
     def close(self, at_once: bool) -> None:
-        ends = [stream._generator_ref for stream in self._running]
+        ends = [_result_of(stream) for stream in self._running]
         _silence(ends)
         self._running.clear()  # Dropping a stream removes the backpressure from its task.
         if ends and at_once:
             _end(ends, 0)
         elif ends:
             threading.Thread(target=_end, args=(ends, _GRACE_S), name="mobula-data-cancel", daemon=True).start()
+
+
+class SpeculativeTasks(Tasks):
+    """Workers that are tasks, which can also return their blocks at once and then have extra attempts."""
+
+    def __init__(
+        self, name: str, steps: Sequence[Step], options: Mapping[str, Any], width: int, cpus: CpuPolicy, attempts: int
+    ) -> None:
+        super().__init__(name, steps, options, width, cpus)
+        self._attempts = attempts
+        self._returning: dict[bool, Any] = {}
+        self._blocks: dict[Stream, list[mobula.ObjectRef[Any]]] = {}
+
+    def start_returning(self, work: Sequence[Work], context: TaskContext, channel: Channel) -> Stream:
+        """Starts a task that returns its blocks. Returns the ref of its manifest."""
+        if (reserves_cpu := self._cpus.reserves) not in self._returning:
+            options = {**self._task_options(reserves_cpu), "speculative_attempts": self._attempts}
+            self._returning[reserves_cpu] = stage_function(self._name, self._imports, options)
+        results: list[mobula.ObjectRef[Any]] = self._returning[reserves_cpu].remote(
+            self._steps, work, context, channel, work[0].near
+        )
+        manifest, *self._blocks[results[0]] = results
+        _silence(self._blocks[manifest])  # The manifest has the same error.
+        self._running.add(manifest)
+        return manifest
+
+    def blocks(self, manifest: Stream) -> list[mobula.ObjectRef[Any]]:
+        """Returns the other results of a task that has not been reported as ended."""
+        return self._blocks[manifest]
+
+    def ended(self, stream: Stream) -> None:
+        super().ended(stream)
+        self._blocks.pop(stream, None)
+
+    def close(self, at_once: bool) -> None:
+        self._blocks.clear()
+        super().close(at_once)
+
+
+def is_ready(stream: Stream) -> bool:
+    """Reports whether the next output of a task can be taken without waiting."""
+    return bool(mobula.wait([stream], timeout=0)[0]) if isinstance(stream, mobula.ObjectRef) else stream._ready()
+
+
+def _result_of(stream: Stream) -> mobula.ObjectRef[Any]:
+    """Returns the ref that becomes ready when a task finishes."""
+    return stream if isinstance(stream, mobula.ObjectRef) else stream._generator_ref
 
 
 def _silence(results: Iterable[mobula.ObjectRef[Any]]) -> None:
@@ -314,7 +365,7 @@ class Pool:
         for member in self._members:
             member.has_abandoned_call |= stream in member.running
         self.ended(stream)
-        _silence([stream._generator_ref])
+        _silence([_result_of(stream)])
         mobula.cancel(stream)
 
     def ended(self, stream: Stream) -> None:
@@ -332,6 +383,6 @@ class Pool:
 
 def _stop(member: _Member, at_once: bool) -> None:
     _silence([] if member.preparing is None else [member.preparing])
-    _silence(stream._generator_ref for stream in member.running)
+    _silence(map(_result_of, member.running))
     if at_once or member.running or member.has_abandoned_call or member.preparing is not None:
         mobula.kill(member.handle)  # Idle actors exit normally when their handles are dropped.

@@ -54,7 +54,7 @@ class Rewrite(Producer):
 
     def __init__(self, work: list[Work], compute: Compute) -> None:
         self._work = work
-        self.compute = compute
+        self.compute = compute.without_speculation()
 
     def work(self, run: Run) -> list[Work]:
         return self._work

@@ -18,7 +18,7 @@ from mobula.data._engine.compute import Compute
 from mobula.data._engine.plan import Map, Node, then
 from mobula.data._engine.run import Run
 from mobula.data._engine.source import Definition, Read
-from mobula.data._engine.task import Step
+from mobula.data._engine.task import WriteStep
 from mobula.data._errored_rows import ErrorFolder, to_line
 from mobula.data._io.paths import Places
 from mobula.data._io.sink import FileSink, new_write_id
@@ -111,7 +111,7 @@ class CheckpointedWrite:
         self._errors = ErrorFolder(context)
         self._compute = compute
         self._running = running
-        step = Step(
+        step = WriteStep(
             f"Write{sink.get_name()}",
             self._sink.write_portion,
             sink.min_rows_per_write or 0,
