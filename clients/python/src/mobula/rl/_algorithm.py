@@ -236,6 +236,8 @@ class Algorithm(Trainable):
             "learner": {name: {"learner_stats": dict(own)} for name, own in figures.items()},
             "num_steps_sampled": self._aggregator.steps,
         }
+        if config.ignore_env_runner_failures:
+            result["num_env_runners_left_out"] = self.env_runner_group.take_left_out()
         if config.evaluation_interval and (self.iteration + 1) % config.evaluation_interval == 0:
             self._latest_evaluation = {key: value for key, value in self.evaluate().items() if key != "evaluation"}
         if config.evaluation_interval and self._latest_evaluation is not None:
@@ -253,6 +255,8 @@ class Algorithm(Trainable):
         * ``learners``, or the older ``info/learner``, has the losses of each policy.
         * ``env_runners/module_episode_returns_mean`` has, for each policy, the return of all its agents together.
         * ``policy_reward_mean`` has, for each policy, the return of one of its agents.
+        * ``num_env_runners_left_out`` counts the runners that did not answer. It exists only with
+          ``ignore_env_runner_failures``.
 
         Changes to ``config`` take effect first, except in a policy that overrides the setting. You can change the
         settings of the optimizer and the loss, batch sizes,
@@ -280,11 +284,13 @@ class Algorithm(Trainable):
             raise unsupported(
                 f"{' and '.join(ignored)} in evaluation_config", "evaluation uses the same policies as training"
             )
-        for report in group.each(
-            _evaluate, [len(range(i, group.config.evaluation_duration, group.size)) for i in range(group.size)]
-        ):
+        runners = group.present
+        shares = [len(range(i, group.config.evaluation_duration, runners)) for i in range(runners)]
+        for report in group.spread(_evaluate, shares):
             aggregator.add(report)
         result = aggregator.result()
+        if group.config.ignore_env_runner_failures:
+            result["num_env_runners_left_out"] = group.take_left_out()
         self._announce("on_evaluate_end", evaluation_metrics=result)
         return {**result, "evaluation": result}
 

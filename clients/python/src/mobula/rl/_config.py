@@ -179,6 +179,8 @@ class AlgorithmConfig:
 
     restart_failed_env_runners: bool = True
     """Whether a runner restarts after its process or its node has died."""
+    ignore_env_runner_failures: bool = False
+    """Whether training and evaluation continue without a runner that does not answer, until it answers again."""
     max_num_env_runner_restarts: int = 1000
     """How often each runner may restart."""
     restart_failed_sub_environments: bool = False
@@ -302,6 +304,7 @@ class AlgorithmConfig:
         check_choice("grad_clip_by", self.grad_clip_by, "global_norm", "value")
         check_choice("evaluation_duration_unit", self.evaluation_duration_unit, "episodes", "timesteps")
         check_choice("framework", self.framework_str, "torch", "tf", "tf2", "tfe")
+        check_choice("ignore_env_runner_failures", self.ignore_env_runner_failures, False, True)
         self._check_exploration()
         if len(self.policies) != 1 and self.policy_mapping_fn is None:
             raise ValueError(f"with {len(self.policies)} policies a policy_mapping_fn must say which one an agent uses")

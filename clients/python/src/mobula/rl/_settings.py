@@ -45,6 +45,7 @@ ALIASES = {
     "report_length": "metrics_num_episodes_for_smoothing",
     "recreate_failed_workers": "restart_failed_env_runners",
     "recreate_failed_env_runners": "restart_failed_env_runners",
+    "ignore_worker_failures": "ignore_env_runner_failures",
     "max_num_worker_restarts": "max_num_env_runner_restarts",
 }
 """Other names of settings."""
@@ -70,8 +71,6 @@ FIXED: dict[str, tuple[object, ...]] = {
     "compress_observations": (False,),
     "count_steps_by": ("env_steps",),
     "evaluation_parallel_to_training": (False,),
-    "ignore_env_runner_failures": (False,),
-    "ignore_worker_failures": (False,),
     "input": ("sampler",),
     "log_sys_usage": (False,),
     "monitor": (False,),

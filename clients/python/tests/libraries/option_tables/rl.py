@@ -89,6 +89,9 @@ TABLE = Table(
             ),
             "restart_failed_sub_environments": Tested("test_failing_environments_are_made_anew_but_not_for_ever"),
             "env_runner_health_probe_timeout_s": Tested("test_resources_that_are_missing_or_taken_are_said"),
+            "ignore_env_runner_failures": Tested(
+                "test_an_iteration_finishes_without_a_silent_runner_which_rejoins_later"
+            ),
             "sample_timeout_s": Tested("test_an_environment_that_hangs_is_said"),
             "multiagent": Tested("test_a_policy_can_stay_as_it_is"),
             "vf_share_layers": Tested("test_old_names_are_the_same_settings"),
@@ -102,7 +105,7 @@ TABLE = Table(
             sgd_stepsize stepsize shuffle_sequences learning_starts evaluation_num_workers evaluation_num_episodes
             timesteps_per_iteration
             min_iter_time_s metrics_smoothing_episodes report_length recreate_failed_workers recreate_failed_env_runners
-            max_num_worker_restarts""": _OTHER_NAME,
+            ignore_worker_failures max_num_worker_restarts""": _OTHER_NAME,
             """enable_rl_module_and_learner enable_env_runner_and_connector_v2 _enable_new_api_stack
             _enable_rl_module_api _enable_learner_api
             enable_connectors simple_optimizer use_pytorch eager eager_tracing framework_str""": _IMPLEMENTATION,
@@ -111,7 +114,6 @@ TABLE = Table(
             ),
             "disable_env_checking": Hint("It only turns off checks of the environment that Mobula does not run."),
             """num_learners compress_observations count_steps_by evaluation_parallel_to_training
-            ignore_env_runner_failures ignore_worker_failures
             input log_sys_usage monitor no_done_at_end noisy num_atoms output remote_worker_envs sample_async
             soft_horizon use_critic
             learner_class learner_connector module_to_env_connector env_runner_cls

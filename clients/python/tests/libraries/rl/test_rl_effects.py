@@ -332,6 +332,7 @@ OTHER_NAMES = {
     "min_time_s_per_iteration": "min_iter_time_s",
     "metrics_num_episodes_for_smoothing": "metrics_smoothing_episodes report_length",
     "restart_failed_env_runners": "recreate_failed_workers recreate_failed_env_runners",
+    "ignore_env_runner_failures": "ignore_worker_failures",
     "max_num_env_runner_restarts": "max_num_worker_restarts",
 }
 

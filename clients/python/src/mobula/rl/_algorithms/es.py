@@ -86,6 +86,10 @@ class ESConfig(AlgorithmConfig):
         for name in ("noise_stdev", "action_noise_std", "l2_coeff", "eval_prob"):
             number(name, self[name])
         check_choice("return_proc_mode", self.return_proc_mode, "centered_rank")
+        if self.ignore_env_runner_failures and self.tree_fan_out != ESConfig.tree_fan_out:
+            raise unsupported(
+                "tree_fan_out with ignore_env_runner_failures", "the algorithm then calls every runner itself"
+            )
         if len(self.policies) != 1 or (self.policies_to_train is not None and not self.policies_to_train):
             raise ValueError("ES trains exactly one policy, which all agents share")
 
@@ -250,7 +254,7 @@ class ES(Algorithm):
         return tried, rollouts
 
     def _shares(self, first: Array, second: Array) -> list[tuple[Array, Array]]:
-        runners = self.env_runner_group.size
+        runners = self.env_runner_group.present
         return list(zip(np.array_split(first, runners), np.array_split(second, runners), strict=True))
 
     def cleanup(self) -> None:

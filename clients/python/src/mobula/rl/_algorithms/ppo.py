@@ -159,10 +159,10 @@ class PPO(Algorithm):
         """Samples ``train_batch_size`` steps, and trains on them."""
         config: PPOConfig = self.config
         length = config.rollout_fragment_length
-        envs = self.env_runner_group.size * config.num_envs_per_env_runner
         trajectories: list[Trajectory] = []
         goal = self._aggregator.steps + config.train_batch_size
         while (missing := goal - self._aggregator.steps) > 0:
+            envs = self.env_runner_group.present * config.num_envs_per_env_runner
             trajectories += self._sample(math.ceil(missing / envs) if length == "auto" else length)
         for name, learner in self._learners.items():
             if own := [trajectory for trajectory in trajectories if trajectory.policy == name]:

@@ -26,6 +26,9 @@ S = TypeVar("S")
 T = TypeVar("T")
 Handle: TypeAlias = "mobula.ActorHandle[RunnerActor]"
 
+PROBES = "probes"
+"""The concurrency group whose thread answers probes. Only runners that may be left out have it."""
+
 
 class Update(NamedTuple):
     """What has changed in the algorithm since it created its runners."""
@@ -89,6 +92,9 @@ class RunnerActor:
 
     def ready(self) -> None:
         """Returns when the actor has its resources and its process."""
+
+    def probe(self) -> None:
+        """Shows that the process answers."""
 
     def call(self, update: Update, work: Callable[..., T], *args: Any) -> T:
         """Returns ``work(runner, *args)``."""

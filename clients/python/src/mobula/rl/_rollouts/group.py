@@ -17,7 +17,8 @@ from mobula.air import PlacementGroupFactory
 from mobula.exceptions import RayError
 from mobula.rl._config import AlgorithmConfig
 from mobula.rl._models.policy import Policy
-from mobula.rl._rollouts.actor import Handle, RunnerActor, TreeCall, Update
+from mobula.rl._rollouts.actor import PROBES, Handle, RunnerActor, TreeCall, Update
+from mobula.rl._rollouts.attendance import Attendance
 from mobula.rl._rollouts.runner import EnvRunner, make_envs
 from mobula.rl._rollouts.vector import VectorEnv
 from mobula.rl._scopes import ChangeTracker
@@ -66,6 +67,7 @@ class EnvRunnerGroup:
         self.size = max(1, config.num_env_runners)
         self._local = None if envs is None else EnvRunner(config, envs, policies, 0, rng)
         self._actors: list[Handle] = []
+        self._attendance: Attendance | None = None  # only with ignore_env_runner_failures
         self._running: dict[mobula.ObjectRef[Any], Handle] = {}  # the calls of first()
         self._tracker = ChangeTracker(config)
         self._changed: dict[str, tuple[int, object]] = {}  # see Update.settings
@@ -73,6 +75,18 @@ class EnvRunnerGroup:
 
     if not TYPE_CHECKING:
         __getattr__ = attribute_or_advice
+
+    @property
+    def present(self) -> int:
+        """The number of runners among which work is divided. It does not count those that are left out."""
+        return self.size if self._attendance is None else max(1, len(self._attendance.present()))
+
+    def take_left_out(self) -> int:
+        """Returns how many runners were left out of a call since the last time that this was asked."""
+        if self._attendance is None:
+            return 0
+        numbers, self._attendance.left_out = self._attendance.left_out, set()
+        return len(numbers)
 
     def reconfigure(self, changes: Settings) -> None:
         """Sends these settings to the runners with the next call, together with the program's changes to ``config``."""
@@ -84,6 +98,10 @@ class EnvRunnerGroup:
         runners: list[State | None] = list(self._restored)
         if not runners and not self.config.num_env_runners and self._local is not None:
             runners = [self._local.get_generators()]
+        elif not runners and self._attendance is not None and mobula.is_initialized():
+            with contextlib.suppress(RayError):
+                states = self._attendance.each(lambda actor, _: actor.get_generators.remote(), at_least_one=False)
+                runners = [states.get(number) for number in range(self.size)]
         elif not runners and self._actors and mobula.is_initialized():
             with contextlib.suppress(RayError):  # a checkpoint matters most when runners fail
                 refs = [
@@ -100,13 +118,35 @@ class EnvRunnerGroup:
         self._restored = list(state["runners"]) if len(state["runners"]) == self.size else []
 
     def each(self, work: Callable[[EnvRunner, S], T], shares: Sequence[S]) -> list[T]:
-        """Returns ``work(runner, share)`` of all runners, with one share for each."""
+        """Returns ``work(runner, share)`` of all runners that are not left out, with one share for each."""
         if not self.config.num_env_runners:
             return [work(self.local_env_runner, shares[0])]
         actors = self._prepared()
         update = mobula.put(self._update())
+        if self._attendance is not None:
+            return list(self._attendance.each(lambda actor, at: actor.call.remote(update, work, shares[at])).values())
         return self._results(
             [actor.call.remote(update, work, share) for actor, share in zip(actors, shares, strict=True)]
+        )
+
+    def spread(self, work: Callable[[EnvRunner, S], T], shares: Sequence[S]) -> list[T]:
+        """Returns ``work(runner, share)`` of all shares, of which there is one for each runner that is ``present``.
+
+        If a runner is left out, another one takes its share. If all runners of an evaluation are silent, this process
+        takes the shares, unless they need more than CPUs.
+        """
+        if not (self.config.num_env_runners and self.config.ignore_env_runner_failures):
+            return self.each(work, shares)
+        self._prepared()
+        assert self._attendance is not None
+        update = mobula.put(self._update())
+        needs = {name for name, amount in runner_resources(self.config).items() if amount}
+        return self._attendance.spread(
+            lambda actor, at: actor.call.remote(update, work, shares[at]),
+            len(shares),
+            (lambda at: work(self.local_env_runner, shares[at]))
+            if self.config.in_evaluation and needs <= {"CPU"}
+            else None,
         )
 
     def first(self, work: Callable[[EnvRunner, S], T], argument: S) -> T:
@@ -116,7 +156,11 @@ class EnvRunnerGroup:
         """
         if not self.config.num_env_runners:
             return work(self.local_env_runner, argument)
-        for actor in set(self._prepared()).difference(self._running.values()):
+        actors = self._prepared()
+        if self._attendance is not None:
+            answer: T = self._attendance.first(lambda actor, _: actor.call.remote(self._update(), work, argument))
+            return answer
+        for actor in set(actors).difference(self._running.values()):
             self._running[actor.call.remote(self._update(), work, argument)] = actor
         (ready,), _ = self._wait(list(self._running))
         del self._running[ready]
@@ -126,18 +170,23 @@ class EnvRunnerGroup:
     def tree(
         self, work: Callable[[EnvRunner, S], T], shares: Sequence[S], combine: Callable[[list[T]], T], fan_out: int
     ) -> T:
-        """Like ``each``, but merges the results with ``combine`` in a tree.
+        """Like ``spread``, but merges the results with ``combine`` in a tree.
 
-        In that tree, no process calls more than ``fan_out`` runners.
+        In that tree, no process calls more than ``fan_out`` runners. If runners may be left out, there is no tree,
+        because a silent runner would hide those below it.
         """
         if not self.config.num_env_runners:
             return work(self.local_env_runner, shares[0])
+        if self.config.ignore_env_runner_failures:
+            return combine(self.spread(work, shares))
         assigned = list(zip(self._prepared(), shares, strict=True))
         return combine(self._results(TreeCall(work, combine, fan_out, mobula.put(self._update())).send(assigned)))
 
     def abandon(self) -> None:
         """Drops the results that ``first`` has not returned yet."""
         self._running.clear()
+        if self._attendance is not None:
+            self._attendance.abandon()
 
     @property
     def local_env_runner(self) -> EnvRunner:
@@ -156,7 +205,8 @@ class EnvRunnerGroup:
     def foreach_env_runner(self, func: Callable[[EnvRunner], T], *, local_env_runner: bool = True) -> list[T]:
         """Returns the result of a function for each runner, the local one first.
 
-        The function may change ``runner.config``, but a runner loses that change when it restarts.
+        The function may change ``runner.config``, but a runner loses that change when it restarts. With
+        ``ignore_env_runner_failures``, a runner that is left out gives no result.
         """
         local = [func(self.local_env_runner)] if local_env_runner else []
         self.reconfigure({})  # the function may have changed the local runner's settings, which are those of the group
@@ -203,7 +253,9 @@ class EnvRunnerGroup:
         check_room([config])
         _await_nodes(runner_resources(config), self.size)
         restarts = config.max_num_env_runner_restarts if config.restart_failed_env_runners else 0
-        actors = mobula.remote(RunnerActor).options(
+        leaves_out = config.ignore_env_runner_failures
+        remote: Any = mobula.remote(concurrency_groups={PROBES: 1}) if leaves_out else mobula.remote
+        actors = remote(RunnerActor).options(
             num_cpus=config.num_cpus_per_env_runner,
             num_gpus=config.num_gpus_per_env_runner,
             resources=dict(config.custom_resources_per_env_runner),
@@ -217,14 +269,19 @@ class EnvRunnerGroup:
             actors.remote(config, self._creator, blueprints, index, seed) for index, seed in enumerate(seeds, start=1)
         ]
         patience = config.env_runner_health_probe_timeout_s
-        _, late = mobula.wait([actor.ready.remote() for actor in self._actors], num_returns=self.size, timeout=patience)
-        if late:
+        needed = 1 if leaves_out else self.size
+        ready, late = mobula.wait(
+            [actor.ready.remote() for actor in self._actors], num_returns=needed, timeout=patience
+        )
+        if len(ready) < needed:
             self._end_actors(0)
             raise TimeoutError(
                 f"{len(late)} of {self.size} runners did not get {runner_resources(config)} in {patience:g} s "
                 "(env_runner_health_probe_timeout_s): "
                 "stop() the algorithms that are no longer trained, or lower num_env_runners"
             )
+        if leaves_out:
+            self._attendance = Attendance(self._actors, lambda: config.sample_timeout_s, self._timed_out)
         return self._actors
 
     def _results(self, refs: list[mobula.ObjectRef[T]]) -> list[T]:
@@ -239,19 +296,26 @@ class EnvRunnerGroup:
     def _wait(self, refs: list[mobula.ObjectRef[T]]) -> tuple[list[mobula.ObjectRef[T]], list[mobula.ObjectRef[T]]]:
         ready, pending = mobula.wait(refs, timeout=self.config.sample_timeout_s)
         if not ready:
-            self._end_actors(0)
-            raise TimeoutError(
-                f"no runner has answered for {self.config.sample_timeout_s:g} s: the environment hangs, "
-                "or sample_timeout_s is too low"
-            )
+            raise self._timed_out()
         return ready, pending
+
+    def _timed_out(self) -> TimeoutError:
+        """Stops the actors, and returns the error for calls that have taken too long."""
+        self._end_actors(0)
+        return TimeoutError(
+            f"no runner has answered for {self.config.sample_timeout_s:g} s: the environment hangs, "
+            "or sample_timeout_s is too low"
+        )
 
     def _end_actors(self, grace_s: float) -> None:
         actors, self._actors = self._actors, []
         self.abandon()
+        attendance, self._attendance = self._attendance, None
+        present = actors if attendance is None else attendance.present()
         if actors and mobula.is_initialized():
             with contextlib.suppress(RayError):  # The actors have stopped with an earlier session.
-                mobula.wait([actor.close.remote() for actor in actors], num_returns=len(actors), timeout=grace_s)
+                if present:
+                    mobula.wait([actor.close.remote() for actor in present], num_returns=len(present), timeout=grace_s)
                 for actor in actors:
                     mobula.kill(actor)
 
