@@ -5,6 +5,8 @@ from __future__ import annotations
 import dataclasses
 import threading
 import zlib
+from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 
 import numpy as np
@@ -266,6 +268,18 @@ def test_other_values_are_refused(tensors: Any) -> None:
     for method in (store.publish, store.update):
         with pytest.raises(TypeError, match=r"Pass|must be a string"):
             method(tensors)
+
+
+def test_a_mapping_that_returns_copies_is_refused(tmp_path: Path) -> None:
+    store = WeightStore()
+    store.publish({"a": np.ones(3), "empty": np.ones(0)})
+    np.savez(tmp_path / "used.npz", a=np.zeros(3), empty=np.zeros(0))
+    with np.load(tmp_path / "used.npz") as file:
+        with pytest.raises(ValueError, match="a new copy of 'a'"):
+            store.update(file)
+        used = MappingProxyType(dict(file))
+    store.update(used)
+    assert used["a"].tolist() == [1, 1, 1]
 
 
 def test_negative_limits_are_refused() -> None:

@@ -139,7 +139,7 @@ class WeightStore:
 
         Raises:
             TypeError: if a name is not a string, or a value is not a dense tensor or array.
-            ValueError: if the tensors do not match the published ones, or are read-only.
+            ValueError: if the tensors do not match the published ones, or cannot be changed in place.
             GetTimeoutError: if the timeout has passed.
             ObjectLostError: if the newest version was lost with its node. The next ``publish`` replaces it.
             RuntimeError: if the newest version does not match its checksums.

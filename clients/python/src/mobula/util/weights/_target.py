@@ -35,6 +35,8 @@ class Target:
         for tensor in self._tensors:
             if not tensor.is_writable:
                 raise ValueError(f"{tensor.spec.name!r} is read-only, so it cannot be updated in place. Pass a copy.")
+        if not isinstance(tensors, dict):
+            _refuse_copies(self._tensors, wrap(tensors))
         first_at: dict[Place, int] = {}
         # Tied tensors are read and written once, under the first of their names.
         self._firsts = [first_at.setdefault(tensor.place, i) for i, tensor in enumerate(self._tensors)]
@@ -130,6 +132,16 @@ class Target:
                 self._tensors[i].mark_changed()
 
         _finish(write_all, _WRITE_ATTEMPTS)
+
+
+def _refuse_copies(first: list[Tensor], second: list[Tensor]) -> None:
+    """Compares two readings of a mapping. Writes would be lost if it makes new arrays for each, like an npz file."""
+    for one, other in zip(first, second, strict=True):
+        if one.place != other.place and math.prod(one.place.shape):
+            raise ValueError(
+                f"The mapping returns a new copy of {one.spec.name!r} each time, so it cannot be updated in place. "
+                "Make a dict of it, and keep that."
+            )
 
 
 def _finish(write_all: Callable[[], None], attempts: int) -> None:
