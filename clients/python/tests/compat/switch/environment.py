@@ -40,11 +40,11 @@ def build_project(project: Path, directory: Path) -> Path:
 class Environment:
     """The virtual environment in a directory. It is created if it is missing."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, interpreter: str | Path = sys.executable) -> None:
         self.home = home
         self.python = home / "bin" / "python"
         if not self.python.exists():
-            run("uv", "venv", "--quiet", "--python", sys.executable, home, cwd=ROOT)
+            run("uv", "venv", "--quiet", "--python", interpreter, home, cwd=ROOT)
             self.uv("install", "pip")
 
     def uv(self, command: str, *arguments: str | Path) -> str:
