@@ -209,6 +209,7 @@ nav:
           - reference/python-util.md
           - python/errors.md
           - python/coming-from-ray.md
+          - python/tested-packages.md
           - reference/ray-options.md
       - Go and TypeScript:
           - reference/go-annotations.md
