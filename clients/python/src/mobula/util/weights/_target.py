@@ -137,7 +137,7 @@ class Target:
 def _refuse_copies(first: list[Tensor], second: list[Tensor]) -> None:
     """Compares two readings of a mapping. Writes would be lost if it makes new arrays for each, like an npz file."""
     for one, other in zip(first, second, strict=True):
-        if one.place != other.place and math.prod(one.place.shape):
+        if one.place != other.place and 0 not in one.place.shape:
             raise ValueError(
                 f"The mapping returns a new copy of {one.spec.name!r} each time, so it cannot be updated in place. "
                 "Make a dict of it, and keep that."
