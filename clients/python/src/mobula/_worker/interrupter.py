@@ -10,6 +10,7 @@ import _thread
 import sys
 import time
 from collections.abc import Callable, Mapping
+from types import FrameType
 
 from mobula._session.process import Task
 
@@ -25,9 +26,14 @@ class Interrupter:
     Args:
         tasks: the running tasks, by handle.
         cancel_again: is called on a new thread with the handle of a task that has lost its interrupt.
+
+    Attributes:
+        broke_import: whether an interrupt was raised inside an import. Libraries such as NumPy and torch cannot be
+            imported again after that, so the process must run no further task.
     """
 
     def __init__(self, tasks: Mapping[int, Task], cancel_again: Callable[[int], None]) -> None:
+        self.broke_import = False
         self._tasks = tasks
         self._cancel_again = cancel_again
         self._hook: Callable[[sys.UnraisableHookArgs], object] | None = None
@@ -42,6 +48,7 @@ class Interrupter:
             instead()
         except KeyboardInterrupt as e:
             setattr(e, _HANDLE, task.handle)
+            self.broke_import |= _is_importing()
             raise
 
     def _install_hook(self) -> None:
@@ -63,3 +70,11 @@ class Interrupter:
     def _repeat(self, handle: int) -> None:
         time.sleep(_DELAY_SECONDS)
         self._cancel_again(handle)
+
+
+def _is_importing() -> bool:
+    """Reports whether the calling thread is inside an import."""
+    frame: FrameType | None = sys._getframe()
+    while frame is not None and not frame.f_code.co_filename.startswith("<frozen importlib._bootstrap"):
+        frame = frame.f_back
+    return frame is not None

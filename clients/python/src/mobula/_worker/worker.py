@@ -82,7 +82,7 @@ class Worker:
         self.devices = assigned.Devices()
         self.threads = threads.Threads()
         self._ending = False
-        self._spent = False  # the node was told that this process has reached max_calls
+        self._spent = False  # the node was told that this process runs no further task, as after max_calls
         self.ending = Ending(session, self.tasks)
         session.work.control = self._control
 
@@ -380,13 +380,13 @@ class Worker:
             task.span.end()
         run_ns = time.perf_counter_ns() - started
         if isinstance(packed, bytes):
-            if not task.exits and not entry.max_calls and task.span is None:
+            if not task.exits and not entry.max_calls and task.span is None and not task.cancelled:
                 self.work.done_scalar(task.handle, packed, run_ns)
                 return
             packed = [_values.Packed(_values.MSGPACK, packed, [], [], len(packed))]
         elif not task.actor_id and packed and packed[0].size > INLINE_MAX:
             heap.keep_freed_memory()  # not for actors, of which a node may have thousands
-        spent = 0 < entry.max_calls <= entry.runs
+        spent = 0 < entry.max_calls <= entry.runs or self._interrupter.broke_import
         exits = task.exits and self.ending.exit_with_outcome()
         self.work.done(
             execute,
@@ -431,7 +431,7 @@ class Worker:
         if self.debug is not None:
             error = self.debug.failed(task, entry, e, error)
         entry.runs += 1
-        spent = 0 < entry.max_calls <= entry.runs
+        spent = 0 < entry.max_calls <= entry.runs or self._interrupter.broke_import
         try:
             self.work.done(
                 execute,
