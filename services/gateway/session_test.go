@@ -254,7 +254,11 @@ func TestHelloDescribesTheNodesMachine(t *testing.T) {
 			"MOBULA_PYTHON": interpreter, "MOBULA_NODE": interpreter,
 		}
 		hello.Reconnects, hello.MayMove, hello.Previous = true, true, []byte("previous")
+		hello.Priority, hello.SpeculativeAttempts = 3, 2
 		_, got := c.openFake(d, hello)
+		if got.GetPriority() != 3 || got.GetSpeculativeAttempts() != 2 {
+			t.Errorf("the node does not get the options of the job: %v", got)
+		}
 		if !got.GetReconnects() || !got.GetMayMove() || string(got.GetPrevious()) != "previous" {
 			t.Errorf("the node does not learn that the driver reconnects: %v", got)
 		}
