@@ -2746,7 +2746,7 @@ type NodeUsage struct {
 	Workers []*WorkerUsage `protobuf:"bytes,14,rep,name=workers,proto3" json:"workers,omitempty"`
 	// The CPUs that it offers. Older nodes do not set it.
 	CpusOffered *float64 `protobuf:"fixed64,15,opt,name=cpus_offered,json=cpusOffered,proto3,oneof" json:"cpus_offered,omitempty"`
-	// The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then have no
+	// The memory of its GPUs. It is 0 unless nvidia-smi reports their memory, and gpu_memory_bytes then has no
 	// meaning.
 	GpuMemoryCapacityBytes float64 `protobuf:"fixed64,16,opt,name=gpu_memory_capacity_bytes,json=gpuMemoryCapacityBytes,proto3" json:"gpu_memory_capacity_bytes,omitempty"`
 	// The sum of the utilizations of its GPUs, where 1 is one busy GPU. It is measured every five seconds. Older nodes leave it empty.
@@ -3002,11 +3002,11 @@ type GPUUsage struct {
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// Its UUID. If it is empty, nvidia-smi does not report the GPU's load, and the three figures have no meaning.
 	Uuid string `protobuf:"bytes,2,opt,name=uuid,proto3" json:"uuid,omitempty"`
-	// Its utilization, from 0 to 1.
+	// Its utilization, from 0 to 1; -1 if nvidia-smi does not report it.
 	Utilization float64 `protobuf:"fixed64,3,opt,name=utilization,proto3" json:"utilization,omitempty"`
 	// Its memory in use.
 	MemoryBytes uint64 `protobuf:"varint,4,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	// All its memory.
+	// All its memory; 0 if nvidia-smi does not report its memory.
 	MemoryCapacityBytes uint64 `protobuf:"varint,5,opt,name=memory_capacity_bytes,json=memoryCapacityBytes,proto3" json:"memory_capacity_bytes,omitempty"`
 	// The actors and running tasks to which it is assigned; at most 100.
 	Holders       []*RunningWork `protobuf:"bytes,6,rep,name=holders,proto3" json:"holders,omitempty"`

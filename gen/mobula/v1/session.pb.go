@@ -3298,7 +3298,7 @@ type Notice struct {
 	Kind Notice_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.v1.Notice_Kind" json:"kind,omitempty"`
 	// The worker's process id; 0 for a warning.
 	Pid int32 `protobuf:"varint,2,opt,name=pid,proto3" json:"pid,omitempty"`
-	// The function or the actor class that wrote the lines.
+	// The function or the actor class that wrote the lines. In the warning about a failed constructor, it is the actor's id in hex.
 	Source string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
 	// The text, without the last newline.
 	Lines []string `protobuf:"bytes,4,rep,name=lines,proto3" json:"lines,omitempty"`

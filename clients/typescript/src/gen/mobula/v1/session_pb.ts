@@ -1692,7 +1692,7 @@ export type Notice = Message<"mobula.v1.Notice"> & {
   pid: number;
 
   /**
-   * The function or the actor class that wrote the lines.
+   * The function or the actor class that wrote the lines. In the warning about a failed constructor, it is the actor's id in hex.
    *
    * @generated from field: string source = 3;
    */

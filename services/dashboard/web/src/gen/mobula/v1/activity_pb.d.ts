@@ -3147,7 +3147,7 @@ export declare type NodeUsage = Message<"mobula.v1.NodeUsage"> & {
   cpusOffered?: number | undefined;
 
   /**
-   * The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then have no
+   * The memory of its GPUs. It is 0 unless nvidia-smi reports their memory, and gpu_memory_bytes then has no
    * meaning.
    *
    * @generated from field: double gpu_memory_capacity_bytes = 16;
@@ -3289,7 +3289,7 @@ export declare type NodeUsageJson = {
   cpusOffered?: number | "NaN" | "Infinity" | "-Infinity";
 
   /**
-   * The memory of its GPUs. It is 0 unless nvidia-smi reports their load, and the two series below then have no
+   * The memory of its GPUs. It is 0 unless nvidia-smi reports their memory, and gpu_memory_bytes then has no
    * meaning.
    *
    * @generated from field: double gpu_memory_capacity_bytes = 16;
@@ -3421,7 +3421,7 @@ export declare type GPUUsage = Message<"mobula.v1.GPUUsage"> & {
   uuid: string;
 
   /**
-   * Its utilization, from 0 to 1.
+   * Its utilization, from 0 to 1; -1 if nvidia-smi does not report it.
    *
    * @generated from field: double utilization = 3;
    */
@@ -3435,7 +3435,7 @@ export declare type GPUUsage = Message<"mobula.v1.GPUUsage"> & {
   memoryBytes: bigint;
 
   /**
-   * All its memory.
+   * All its memory; 0 if nvidia-smi does not report its memory.
    *
    * @generated from field: uint64 memory_capacity_bytes = 5;
    */
@@ -3470,7 +3470,7 @@ export declare type GPUUsageJson = {
   uuid?: string;
 
   /**
-   * Its utilization, from 0 to 1.
+   * Its utilization, from 0 to 1; -1 if nvidia-smi does not report it.
    *
    * @generated from field: double utilization = 3;
    */
@@ -3484,7 +3484,7 @@ export declare type GPUUsageJson = {
   memoryBytes?: string;
 
   /**
-   * All its memory.
+   * All its memory; 0 if nvidia-smi does not report its memory.
    *
    * @generated from field: uint64 memory_capacity_bytes = 5;
    */
