@@ -36,6 +36,10 @@ func requestOf(kind string, value []byte) *mobulav1.PeerRequest {
 	for _, field := range requestKinds() {
 		if string(field.Name()) == kind {
 			encoded := protowire.AppendBytes(protowire.AppendTag(nil, field.Number(), protowire.BytesType), value)
+			if field.Kind() == protoreflect.Uint64Kind { // The number is the length of the value.
+				encoded = protowire.AppendVarint(protowire.AppendTag(nil, field.Number(), protowire.VarintType),
+					uint64(len(value)))
+			}
 			if m.UnmarshalVT(encoded) == nil {
 				return m
 			}
@@ -75,6 +79,8 @@ func requestCases() map[string]requestCase {
 		add("release_actor_spec", name, x, requestCase{silent: true})
 		add("actor_for_reconstruction", name, x, requestCase{})
 		add("mark_orphan", name, x, requestCase{silent: true})
+		add("supersede_task", name, x, requestCase{silent: true})
+		add("commit_results", name, x, requestCase{refusal: mobulav1.ErrorKind_ERROR_KIND_CANCELLED})
 		add("group_in_use", name, x, requestCase{unused: name == "unknown"})
 		add("replace_orphan", name+" actor",
 			kernel.MustEncode(&mobulav1.ReplaceOrphan{ActorId: x, JobId: playedJob[:]}), requestCase{})

@@ -54,7 +54,7 @@ func (c taskPort) Finished(t *kernel.Task, failure []byte, ran int64) {
 
 func (c taskPort) AttemptWon(t *kernel.Task) { c.Forwarding.Arbiter.Keep(t) }
 
-func (c taskPort) AttemptFailed(t *kernel.Task, e *mobulav1.ErrorValue) {
+func (c taskPort) AttemptFailed(t *kernel.Task, e lifecycle.Effect) {
 	c.Forwarding.Committer.Discard(t)
 	c.Forwarding.Arbiter.OnFailed(t, e)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/observation"
+	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/speculation"
 )
 
@@ -36,6 +37,15 @@ func (ar *Arbiter) Keep(t *kernel.Task) {
 	if other == nil {
 		return
 	}
+	if x := other.Executor(); x != nil {
+		ar.activity.OnSuperseded(other, x, other.Template.Name+" "+anotherAttemptContinues)
+	}
+	ar.dropOther(t)
+}
+
+// dropOther is Keep for an attempt that the listings have already.
+func (ar *Arbiter) dropOther(t *kernel.Task) {
+	other := t.OtherAttempt()
 	if kind := kindOf(t.Template); t.Resultless() {
 		kind.Won()
 		t.InheritRetries(&other.Task)
@@ -45,9 +55,6 @@ func (ar *Arbiter) Keep(t *kernel.Task) {
 	t.ContinueAlone()
 	if other.Done() {
 		return
-	}
-	if other.Executor() != nil {
-		ar.activity.OnSuperseded(other, other.Template.Name+" "+anotherAttemptContinues)
 	}
 	l := other.ForwardedTo()
 	if l == nil {
@@ -62,26 +69,27 @@ func (ar *Arbiter) Keep(t *kernel.Task) {
 	ar.Loop.ApplyLifecycleEffects()
 }
 
-// OnFailed decides about one of two attempts that has failed for good. e is nil if an argument has failed.
-func (ar *Arbiter) OnFailed(t *kernel.Task, e *mobulav1.ErrorValue) {
+// OnFailed decides about one of two attempts that has failed for good.
+func (ar *Arbiter) OnFailed(t *kernel.Task, e lifecycle.Effect) {
 	switch other := t.OtherAttempt(); {
 	case other == nil:
-	case speculation.FailsTask(e, t.Stopped() != nil):
+	case speculation.FailsTask(e.Error, t.Stopped() != nil):
 		ar.Keep(t)
 	default:
-		ar.activity.OnSuperseded(t, e.GetMessage())
-		ar.Keep(other)
+		ar.activity.OnSuperseded(t, e.Executor, e.Error.GetMessage())
+		ar.dropOther(other)
 	}
 }
 
-// OnRetry gives up one of two attempts that is about to be retried.
+// OnRetry gives up one of two attempts that is about to be retried, on this node or by a peer. Otherwise a node on which
+// the task always fails would use up the retries, and its error would replace a healthy attempt.
 func (ar *Arbiter) OnRetry(t *kernel.Task) {
 	switch other := t.OtherAttempt(); {
 	case other == nil:
 	case other.Done(): // It has failed in the same event, and its effect is still to come.
 		ar.Keep(t)
 	default:
-		ar.Keep(other)
+		ar.dropOther(other)
 	}
 }
 

@@ -86,7 +86,7 @@ func New(
 		groups: x.Groups, planner: c.GroupPlanner, yielder: yielder, orphans: x.OrphanedGroups,
 		records: make(map[[16]byte]*mobulav1.GroupRecord), nodeLabels: make(map[id.Node]map[string]string),
 	}
-	c.Retries = &TaskRetries{Shared: k.Shared, tasks: x.Tasks, peers: p.Links, lineage: r.Lineage}
+	c.Retries = &TaskRetries{Shared: k.Shared, tasks: x.Tasks, peers: p.Links, lineage: r.Lineage, arbiter: c.Arbiter}
 	c.Speculator = &Speculator{
 		Shared: k.Shared, running: k.Running, tasks: x.Tasks, peers: p.Links, spillback: c.Spillback,
 		rooms: rooms, decliner: declines, arbiter: c.Arbiter, watched: make(map[*kernel.Job]bool),

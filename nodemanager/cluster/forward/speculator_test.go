@@ -24,7 +24,8 @@ func openStraggler(t *testing.T, results int32, change ...func(*mobulav1.Submit)
 	s.here, s.there = nodetest.OpenTwo(t)
 	s.d = s.here.Driver()
 	function := s.d.Template(nodetest.AFunction, nodetest.Options(func(o *mobulav1.Options) {
-		o.SpeculativeAttempts, o.NumReturns = new(int32(1)), &results
+		o.SpeculativeAttempts, o.NumReturns, o.MaxRetries = new(int32(1)), &results, new(int32(1))
+		o.RetryExceptionNames, o.RetryDelayNs = []string{"Retriable"}, new(int64(0))
 	}))
 	for range 3 {
 		c := s.d.Submit(function)
@@ -98,6 +99,26 @@ func TestTheCrashOfOneAttemptLeavesTheOtherAlone(t *testing.T) {
 		})
 		far.Done(extra, "extra")
 		if got := s.d.Result(s.call, 0); got != "extra" {
+			t.Errorf("the result is %q", got)
+		}
+		s.end()
+	})
+}
+
+func TestAnExtraAttemptIsNotRetriedBesideTheFirst(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := openStraggler(t, 1)
+		far, extra := s.extra()
+		far.Failed(extra, "Retriable")
+		time.Sleep(time.Second)
+		s.there.Locked(func(n *nodetest.Node) {
+			if running := n.Running.Count(); running != 0 {
+				t.Errorf("the second node runs %d attempts", running)
+			}
+		})
+		s.near.Done(s.first, "first")
+		if got := s.d.Result(s.call, 0); got != "first" {
 			t.Errorf("the result is %q", got)
 		}
 		s.end()

@@ -20,6 +20,7 @@ type TaskRetries struct {
 	tasks   *execution.TaskTable
 	peers   *peers.Links
 	lineage *remoteobjects.Lineage
+	arbiter *Arbiter
 }
 
 // Announce starts the retry of a paused task once it is counted, or else fails the task.
@@ -81,6 +82,10 @@ func (tr *TaskRetries) OnAnnounced(l *kernel.Link, m *mobulav1.TaskAttempts, ans
 	e.noteStarted()
 	tr.Lifecycle.Routing().RetryAnnounced(&e.task.Task, m)
 	tr.lineage.OnRetry(e.task)
+	if tr.arbiter.OnRetry(e.task); e.task == nil {
+		answer(notRetried("another attempt of it continues"))
+		return
+	}
 	tr.count(e.task, answer)
 }
 

@@ -161,7 +161,7 @@ func (op *OrphanTable) stopUnreachable(
 	g.Settle(verdict)
 	for _, t := range candidates {
 		if !g.Reachable(t.Object()) && isOrphan(t) {
-			op.stop(t, "its creator had died, and nobody could reach it")
+			op.stop(t, "its creator had died or was stopped, and nobody could reach it")
 			stopped++
 		}
 	}

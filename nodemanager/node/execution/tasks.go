@@ -389,7 +389,7 @@ func (ts *TaskTable) expire(t *kernel.Task) {
 func (ts *TaskTable) OnFailed(t *kernel.Task, e lifecycle.Effect) {
 	why := e.Error
 	if t.OtherAttempt() != nil || t.MustCommit() {
-		ts.Cluster.Tasks.AttemptFailed(t, why)
+		ts.Cluster.Tasks.AttemptFailed(t, e)
 	}
 	if why == nil {
 		why = argFailedError(t)

@@ -23,6 +23,9 @@ func (ts *TaskTable) OnCancel(s *kernel.Session, m *mobulav1.Cancel) error {
 	if o := ts.objects.Lookup(s, oid); o != nil {
 		switch producer := o.Producer.(type) {
 		case *kernel.Task:
+			if producer.MustCommit() && !producer.Done() && s != producer.From { // The owner knows the other attempt.
+				ts.Loop.Send(producer.From.Link.Session, mobulav1.FrameKind_FRAME_KIND_CANCEL, m)
+			}
 			ts.Cancel(producer.Latest(), m.GetForce(), m.GetRecursive(), cancelledByProgram)
 		case *kernel.Item:
 			ts.Cancel(producer.Task.Latest(), m.GetForce(), m.GetRecursive(), cancelledByProgram)

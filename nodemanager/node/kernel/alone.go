@@ -51,7 +51,7 @@ func (noTasks) Forwarded(*Link) []*lifecycle.Task                           { re
 func (noTasks) CancelBorrowed(*ownership.Object, *mobulav1.Cancel)          {}
 func (noTasks) ReturnResult(*Task, *ownership.Object, []byte) bool          { return false }
 func (noTasks) AttemptWon(*Task)                                            {}
-func (noTasks) AttemptFailed(*Task, *mobulav1.ErrorValue)                   {}
+func (noTasks) AttemptFailed(*Task, lifecycle.Effect)                       {}
 func (noTasks) Commit(*Task, []*ownership.Value, func())                    {}
 func (noTasks) Finished(*Task, []byte, int64)                               {}
 func (noTasks) CountedInRecord(*Task) bool                                  { return false }

@@ -123,9 +123,8 @@ type TaskPort interface {
 	Finished(t *Task, failure []byte, ran int64)
 	// AttemptWon reports that a worker has returned the results of one of two attempts, before they are resolved.
 	AttemptWon(t *Task)
-	// AttemptFailed reports that a task which may have other attempts has failed with e, before its results are
-	// resolved. e is nil if an argument has failed.
-	AttemptFailed(t *Task, e *mobulav1.ErrorValue)
+	// AttemptFailed reports that a task which may have other attempts has failed, before its results are resolved.
+	AttemptFailed(t *Task, e lifecycle.Effect)
 	// Commit resolves the results of a task for which MustCommit holds, once its owner has accepted them, and then calls
 	// finish. If the owner refuses, it fails the task, or calls finish if the task has failed already.
 	Commit(t *Task, values []*ownership.Value, finish func())

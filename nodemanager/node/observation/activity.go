@@ -212,9 +212,9 @@ func (ar *ActivityRecorder) OnRetry(t *kernel.Task, e lifecycle.Effect) {
 	ar.recordAttempt(t, e.Executor, e.Ran, cmp.Or(e.Error.GetMessage(), "the error cannot be read"))
 }
 
-// OnSuperseded records one of two attempts that is given up.
-func (ar *ActivityRecorder) OnSuperseded(t *kernel.Task, why string) {
-	ar.recordAttempt(t, t.Executor(), 0, why)
+// OnSuperseded records one of two attempts that is given up. x is its executor, or nil.
+func (ar *ActivityRecorder) OnSuperseded(t *kernel.Task, x *lifecycle.Executor, why string) {
+	ar.recordAttempt(t, x, 0, why)
 }
 
 // recordAttempt remembers an attempt that has ended without the task's outcome. x may be nil, and ran may be 0.

@@ -31,8 +31,8 @@ func MergeTask(shares []*mobulav1.GetTaskResponse) *mobulav1.GetTaskResponse {
 	if excess := len(resp.Consumers) - ArgumentsMax; excess > 0 {
 		resp.Consumers, resp.ConsumersOmitted = resp.Consumers[:ArgumentsMax], resp.ConsumersOmitted+uint32(excess)
 	}
-	if t := resp.GetTask(); t != nil {
-		// A node retries a forwarded task without telling the owner.
+	if t := resp.GetTask(); t != nil && t.GetSpeculation() == 0 {
+		// A node retries a forwarded task without telling the owner. An extra attempt may have failed after the first.
 		t.Attempt = max(t.Attempt, uint32(len(resp.FailedAttempts)+1))
 	}
 	return resp
