@@ -151,7 +151,7 @@ def _get_each(xs: list[Any], timeout: float | None) -> list[Any]:
     """Gets refs of several sessions, or objects that behave like refs, such as the results of compiled graphs."""
     from mobula._calls.get_each import get_each
 
-    return get_each(xs, timeout)
+    return get_each(xs, timeout, get)
 
 
 def _warn_in_loop() -> None:

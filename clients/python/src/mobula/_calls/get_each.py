@@ -6,10 +6,9 @@ No single wait covers such a list. So the get waits for one item at a time, and 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
-from mobula._calls.api import get, wait
 from mobula._calls.refs import ObjectRef
 from mobula._session.failure_watch import ERROR_PREFIX
 
@@ -41,7 +40,9 @@ class RefOutcome:
     def wait(self, timeout: float) -> bool:
         """Implements `Outcome`."""
         ref = self._ref
-        return ref is None or getattr(ref._session, "closed", True) or bool(wait([ref], timeout=timeout)[0])
+        if ref is None or getattr(ref._session, "closed", True):
+            return True
+        return bool(ref._session.waits.first([ref._id], 1, timeout))
 
     def has_failed(self) -> bool:
         """Implements `Outcome`."""
@@ -54,8 +55,8 @@ class RefOutcome:
         return ref._session.encoded(ref._id).startswith(ERROR_PREFIX)
 
 
-def get_each(items: list[Any], timeout: float | None) -> list[Any]:
-    """Returns the values of the items. If one has failed, it raises that error without waiting for the others."""
+def get_each(items: list[Any], timeout: float | None, get: Callable[..., Any]) -> list[Any]:
+    """Returns the values that ``get`` gives for the items. If one has failed, it raises that error at once."""
     deadline = None if timeout is None else time.monotonic() + timeout
     outcomes: list[Outcome] = [RefOutcome(x) if isinstance(x, ObjectRef) else x._mobula_outcome() for x in items]
     values = []
