@@ -89,6 +89,11 @@ def test_the_default_of_a_job_applies_to_tasks_that_may_run_again(
     assert bool(mobula.wait([ref], timeout=60 if speculates else 3)[0]) == speculates
 
 
+def test_an_actor_refuses_the_option_with_the_reason():
+    with pytest.raises(ValueError, match="never runs twice"):
+        mobula.remote(speculative_attempts=1)(type("Counter", (), {}))
+
+
 @pytest.mark.parametrize("text", ["yes", "-1", "11"])
 def test_a_bad_default_is_refused(monkeypatch, text):
     monkeypatch.setenv("MOBULA_SPECULATIVE_ATTEMPTS", text)

@@ -303,11 +303,17 @@ def check_num_returns(value: Any, is_generator: bool) -> None:
         )
 
 
+def _invalid_keyword(keyword: str, table: Mapping[str, Option], what: str) -> ValueError:
+    """Returns the error for an option that does not apply to some kind of work."""
+    why = " An actor has one state, so it never runs twice." if keyword == "speculative_attempts" else ""
+    return ValueError(f"Invalid option keyword {keyword} for {what}.{why} Valid ones are {list(table)}.")
+
+
 def _check(options: Mapping[str, Any], table: Mapping[str, Option], what: str) -> None:
     for keyword, value in options.items():
         option = table.get(keyword)
         if option is None:
-            raise ValueError(f"Invalid option keyword {keyword} for {what}. Valid ones are {list(table)}.")
+            raise _invalid_keyword(keyword, table, what)
         option.validate(keyword, value)
     if (
         options.get("placement_group", "default") not in ("default", None)
@@ -362,7 +368,7 @@ def check_method_call(options: Mapping[str, Any], *, is_generator: bool) -> None
     for keyword, value in options.items():
         option = METHOD_CALL.get(keyword)
         if option is None:
-            raise ValueError(f"Invalid option keyword {keyword} for actor methods. Valid ones are {list(METHOD_CALL)}.")
+            raise _invalid_keyword(keyword, METHOD_CALL, "actor methods")
         option.validate(keyword, value)
     check_num_returns(options.get("num_returns"), is_generator)
 
