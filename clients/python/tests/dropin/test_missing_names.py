@@ -143,6 +143,62 @@ assert not hasattr(connect, "anything")
     run(tmp_path, program, backend="from ray.util import connect")
 
 
+def test_a_test_for_a_name_counts_however_its_handler_is_written(tmp_path: Path) -> None:
+    program = """
+import builtins, types, unittest
+ERRORS = (ImportError, OSError)
+
+class Unavailable(LookupError):
+    pass
+
+def load():
+    from ray.util import connect
+    raise SystemExit("found")
+
+def replace(error):
+    try:
+        load()
+    except ImportError:
+        raise error("absent")
+
+try:
+    load()
+except ERRORS:
+    pass
+try:
+    load()
+except builtins.ImportError:
+    pass
+try:
+    load()
+except* ImportError:
+    pass
+try:
+    replace(Unavailable)
+except LookupError:
+    pass
+exec("try: load()\\nexcept ImportError: pass")
+
+lazy = types.ModuleType("lazy")
+lazy.__getattr__ = lambda name: replace(AttributeError)
+assert not hasattr(lazy, "feature")
+assert unittest.FunctionTestCase(lambda: replace(unittest.SkipTest)).run().skipped
+"""
+    run(tmp_path, program)
+
+
+def test_reading_a_programs_source_repeats_no_warning_of_the_compiler(tmp_path: Path) -> None:
+    program = r"""
+import warnings
+pattern = "\d"
+with warnings.catch_warnings(record=True, action="always") as given:
+    with contextlib.suppress(ImportError):
+        from ray.util import connect
+assert not given, given[0]
+"""
+    run(tmp_path, program)
+
+
 def test_a_handler_that_only_reports_a_failure_is_no_test(tmp_path: Path) -> None:
     program = """
 try:

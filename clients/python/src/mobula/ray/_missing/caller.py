@@ -7,12 +7,16 @@ import dis
 import functools
 import inspect
 import linecache
+import warnings
 from collections.abc import Iterator
 from types import FrameType
+from typing import Any
 
 IMPORT_ERRORS = frozenset({"ImportError", "ModuleNotFoundError"})
 ATTRIBUTE_ERRORS = frozenset({"AttributeError"})
 _ALL_ERRORS = frozenset({"Exception", "BaseException"})
+_ANSWERS = frozenset({"AttributeError", "SkipTest"})
+"""A handler that raises one of these tells ``hasattr`` or a test runner that a feature is absent."""
 
 
 def is_importlib(frame: FrameType) -> bool:
@@ -57,11 +61,12 @@ def probes(frame: FrameType, errors: frozenset[str]) -> bool:
     failures, and does not test for a feature. The frames of Mobula, which runs a worker's code, end the search.
     """
     direct = True
+    raised = set(errors)
     current: FrameType | None = frame
     while current is not None and not str(current.f_globals.get("__name__")).startswith("mobula."):
         if is_importlib(current):
             direct = True
-        elif _catches(current, errors | _ALL_ERRORS if direct else errors, direct):
+        elif _catches(current, raised, direct):
             return True
         else:
             direct = False
@@ -69,21 +74,27 @@ def probes(frame: FrameType, errors: frozenset[str]) -> bool:
     return False
 
 
-def _catches(frame: FrameType, errors: frozenset[str], without_source: bool) -> bool:
+def _catches(frame: FrameType, raised: set[str], direct: bool) -> bool:
+    """Reports whether a frame handles one of the raised errors. It adds those that its handlers raise instead."""
     entries = dis.Bytecode(frame.f_code).exception_entries  # type: ignore[attr-defined]
     if not any(entry.start <= frame.f_lasti < entry.end for entry in entries):
         return False
     nodes = _enclosing(frame)
     if nodes is None:
-        return without_source
-    for node in nodes:
+        return direct or not raised.isdisjoint(frame.f_code.co_names)
+    for node in reversed(nodes):
+        errors = raised | _ALL_ERRORS if direct else raised
         if isinstance(node, ast.With) and _covers(node.body, frame):  # such as contextlib.suppress(ImportError)
-            if any(_mentions(item.context_expr, errors) for item in node.items):
+            if any(errors & _mentioned(item.context_expr, frame) for item in node.items):
                 return True
-        elif isinstance(node, ast.Try) and _covers(node.body, frame):
-            handlers = [h for h in node.handlers if _mentions(h.type or ast.Name("BaseException"), errors)]
-            if handlers and not _gives_up(handlers[0].body):
+        elif isinstance(node, ast.Try | ast.TryStar) and _covers(node.body, frame):
+            handlers = [h for h in node.handlers if errors & _mentioned(h.type or ast.Name("BaseException"), frame)]
+            if not handlers:
+                continue
+            instead = _raised_by(handlers[0].body[-1], frame)
+            if not _gives_up(handlers[0].body) or instead & _ANSWERS:
                 return True
+            raised |= instead
     return False
 
 
@@ -95,8 +106,41 @@ def _gives_up(body: list[ast.stmt]) -> bool:
     return isinstance(last, ast.Raise) or ast.unparse(last).startswith(("sys.exit(", "exit("))
 
 
-def _mentions(expression: ast.expr, names: frozenset[str]) -> bool:
-    return any(isinstance(node, ast.Name) and node.id in names for node in ast.walk(expression))
+def _mentioned(expression: ast.expr, frame: FrameType) -> set[str]:
+    """Returns the names in an expression, and the names of the classes for which they stand."""
+    names: set[str] = set()
+    for node in ast.walk(expression):
+        if isinstance(node, ast.Name | ast.Attribute):
+            names.add(node.id if isinstance(node, ast.Name) else node.attr)
+            names.update(kind.__name__ for kind in _classes(node, frame))
+    return names
+
+
+def _raised_by(statement: ast.stmt, frame: FrameType) -> set[str]:
+    """Returns the names by which a specific handler could catch the error of a ``raise`` statement."""
+    if not isinstance(statement, ast.Raise) or statement.exc is None:
+        return set()
+    error = statement.exc.func if isinstance(statement.exc, ast.Call) else statement.exc
+    bases = {base.__name__ for kind in _classes(error, frame) for base in kind.__mro__}
+    return bases - _ALL_ERRORS - {"object", "SystemExit"}
+
+
+def _classes(expression: ast.expr, frame: FrameType) -> list[type]:
+    """Returns the class, or the tuple of classes, for which a dotted name stands."""
+    value = _value(expression, frame)
+    return [each for each in (value if type(value) is tuple else [value]) if issubclass(type(each), type)]
+
+
+def _value(expression: ast.expr, frame: FrameType) -> Any:
+    """Returns the value of a dotted name, or None. It runs none of the program's code."""
+    if isinstance(expression, ast.Attribute):
+        return inspect.getattr_static(_value(expression.value, frame), expression.attr, None)
+    if not isinstance(expression, ast.Name):
+        return None
+    name, code = expression.id, frame.f_code
+    if name in code.co_varnames + code.co_cellvars + code.co_freevars:
+        return frame.f_locals.get(name)
+    return frame.f_globals.get(name, frame.f_builtins.get(name))
 
 
 def _covers(nodes: list[ast.stmt] | list[ast.expr], frame: FrameType) -> bool:
@@ -130,6 +174,7 @@ def _around(parent: ast.AST, line: int) -> Iterator[ast.AST]:
 @functools.lru_cache(maxsize=8)
 def _parse(source: str) -> ast.Module | None:
     try:
-        return ast.parse(source) if source else None
+        with warnings.catch_warnings(action="ignore"):  # The compiler has already warned of this source.
+            return ast.parse(source) if source else None
     except (SyntaxError, ValueError):
         return None
