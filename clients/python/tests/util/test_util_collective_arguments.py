@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import os
+import re
+import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import numpy as np
@@ -35,6 +39,16 @@ class Rank:
         getattr(collective, operation)(*args, group_name=self.name, **options)
         return args[0]
 
+    def growth_by_fork(self) -> int:
+        def heap_bytes() -> int:
+            return int(re.findall(r"RssAnon:\s*(\d+)", Path("/proc/self/status").read_text())[0]) << 10
+
+        before = heap_bytes()
+        if (child := os.fork()) == 0:
+            os._exit(int(self.kept.min() != 1))
+        assert os.waitpid(child, 0)[1] == 0
+        return heap_bytes() - before
+
     def reduce_frozen(self) -> None:
         collective.allreduce(np.frombuffer(bytes(32)), self.name)
 
@@ -55,6 +69,12 @@ def test_the_result_shows_in_the_views_of_the_argument_and_nowhere_else(ranks: l
         assert mobula.get([actor.reduce_half.remote(ref, ref) for actor in ranks], timeout=60) == [[1.5, 1.5, 1, 1]] * 2
         assert mobula.get([actor.keep.remote(ref) for actor in ranks], timeout=60) == [length] * 2
         assert mobula.get(ref).sum() == length
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+def test_a_fork_does_not_copy_the_arguments_that_a_rank_holds(ranks: list[Any]) -> None:
+    mobula.get(ranks[0].keep.remote(mobula.put(np.ones(4 << 20))), timeout=60)
+    assert mobula.get(ranks[0].growth_by_fork.remote(), timeout=60) < 8 << 20
 
 
 def test_every_operation_writes_into_its_arguments(ranks: list[Any]) -> None:

@@ -44,11 +44,13 @@ def _copied(data: Buffer) -> memoryview:
 
 def _mapped(shared: memoryview) -> memoryview | None:
     from mobula._session.store.memory import address_of
+    from mobula._session.store.private import keep_attached
 
     map_private = getattr(shared.obj, "map_private", None)
     mapped: memoryview | None = None if map_private is None else map_private(shared)
     if mapped is None:
         return None
+    keep_attached(mapped)  # Otherwise a fork would copy every array argument that the process holds.
     owner: Any = mapped.obj
     owner.is_private = True
     owner.map_private = partial(_map_again, weakref.ref(shared.obj), address_of(mapped))
