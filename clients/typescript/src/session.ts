@@ -851,8 +851,12 @@ function welcomed(kind: FrameKind, payload: Uint8Array): Welcome {
  * inspector does, and needs no port.
  */
 function collectGarbage(): void {
-  const inspector = new Inspector();
-  inspector.connect();
-  // disconnect() never returns if it is called inside the callback
-  inspector.post("HeapProfiler.collectGarbage", () => setImmediate(() => inspector.disconnect()));
+  try {
+    const inspector = new Inspector();
+    inspector.connect();
+    // disconnect() never returns if it is called inside the callback
+    inspector.post("HeapProfiler.collectGarbage", () => setImmediate(() => inspector.disconnect()));
+  } catch {
+    // The permission model forbids the inspector. The refs are then found by the next ordinary collection.
+  }
 }

@@ -167,3 +167,41 @@ test("an error that nobody reads is printed once, and no other error is", async 
     stderr,
   );
 });
+
+test("an idle worker warns only of the error that it has dropped", async () => {
+  const { stderr, code } = await program(`
+    const { leaveErrors } = await import(${JSON.stringify(new URL("unread.js", import.meta.url).href)});
+    await mobula.init({ numCpus: 1 });
+    let shown = false;
+    const write = process.stderr.write.bind(process.stderr);
+    process.stderr.write = (text, ...rest) => ((shown ||= text.includes("Unhandled error")), write(text, ...rest));
+    const { returned } = await leaveErrors.call();
+    await mobula.get(returned).catch(() => {});
+    while (!shown) await new Promise((resolve) => setTimeout(resolve, 20));
+  `);
+  assert.equal(code, 0, stderr);
+  const warnings = stderr.split("\n").filter((line) => line.includes("Unhandled error"));
+  assert.deepEqual(
+    warnings.map((line) => /\w+$/.exec(line)?.[0] ?? line),
+    ["dropped"],
+    stderr,
+  );
+});
+
+test("an unread error does not end a program that may not use the inspector", async () => {
+  const { stderr, code } = await program(`
+    const { Session } = await import("node:inspector");
+    const refused = new Promise((resolve) => {
+      Session.prototype.connect = () => {
+        setImmediate(resolve);
+        throw new Error("Access to this API has been restricted");
+      };
+    });
+    await mobula.init({ numCpus: 1 });
+    globalThis.held = mobula.pythonFunction("functions", "fail").remote("held");
+    const running = setInterval(() => {}, 1000);
+    await refused;
+    clearInterval(running);
+  `);
+  assert.equal(code, 0, stderr);
+});
