@@ -283,6 +283,23 @@ func FailRefs(ctx context.Context, how mobula.Ref[string], opts ...mobula.Option
 	return stub.Submit0(call)
 }
 
+// FailWithRemote submits FailWith as a task and returns at once.
+//
+// FailWith returns an error with a text.
+func FailWithRemote(ctx context.Context, text string, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.FailWith, 1, opts)
+	stub.Arg(call, text)
+	return stub.Submit1[int](call)
+}
+
+// FailWithRefs is FailWithRemote with refs for arguments: the task starts when all of them are ready.
+// mobula.Val turns a plain value into a ref.
+func FailWithRefs(ctx context.Context, text mobula.Ref[string], opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewCall(ctx, mobulaFuncs.FailWith, 1, opts)
+	stub.ArgRef(call, text)
+	return stub.Submit1[int](call)
+}
+
 // FanRemote submits Fan as a task and returns at once.
 //
 // Fan calls Add that often and sums up what the calls return.
@@ -325,6 +342,15 @@ func FlakyRefs(ctx context.Context, address, name mobula.Ref[string], opts ...mo
 func HereRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[Where] {
 	call := stub.NewCall(ctx, mobulaFuncs.Here, 0, opts)
 	return stub.Submit1[Where](call)
+}
+
+// LeaveErrorsRemote submits LeaveErrors as a task and returns at once.
+//
+// LeaveErrors makes three calls that fail. It reads the error "read", returns the ref of "returned", and drops the ref
+// of "dropped".
+func LeaveErrorsRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[mobula.Ref[int]] {
+	call := stub.NewCall(ctx, mobulaFuncs.LeaveErrors, 0, opts)
+	return stub.Submit1[mobula.Ref[int]](call)
 }
 
 // LookRemote submits Look as a task and returns at once.
@@ -1447,9 +1473,11 @@ var mobulaFuncs struct {
 	EchoText              *stub.Func
 	Effect                *stub.Func
 	Fail                  *stub.Func
+	FailWith              *stub.Func
 	Fan                   *stub.Func
 	Flaky                 *stub.Func
 	Here                  *stub.Func
+	LeaveErrors           *stub.Func
 	Look                  *stub.Func
 	Make                  *stub.Func
 	MakeLog               *stub.Func
@@ -1804,6 +1832,25 @@ func init() {
 			return out.Err()
 		},
 	})
+	mobulaFuncs.FailWith = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.FailWith",
+		Fingerprint: 0xddc88ee17d25ee08,
+		Params:      []string{"text"},
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func(string) int]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			text := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := FailWith(text)
+			if err != nil {
+				return out.Fail(err)
+			}
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
 	mobulaFuncs.Fan = stub.Function(stub.FuncInfo{
 		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Fan",
 		Fingerprint: 0x0702a55aa7837df0,
@@ -1853,6 +1900,23 @@ func init() {
 				return err
 			}
 			result := Here(ctx)
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.LeaveErrors = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.LeaveErrors",
+		Fingerprint: 0x33165dd272f004ca,
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func() mobula.Ref[int]]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := LeaveErrors(ctx)
+			if err != nil {
+				return out.Fail(err)
+			}
 			stub.Set(out, result)
 			return out.Err()
 		},
@@ -2987,12 +3051,16 @@ func _() {
 	var _ EffectHasChanged_RunGoGenerate = Effect
 	type FailHasChanged_RunGoGenerate func(string) error
 	var _ FailHasChanged_RunGoGenerate = Fail
+	type FailWithHasChanged_RunGoGenerate func(string) (int, error)
+	var _ FailWithHasChanged_RunGoGenerate = FailWith
 	type FanHasChanged_RunGoGenerate func(context.Context, int) (int, error)
 	var _ FanHasChanged_RunGoGenerate = Fan
 	type FlakyHasChanged_RunGoGenerate func(context.Context, string, string) (int, error)
 	var _ FlakyHasChanged_RunGoGenerate = Flaky
 	type HereHasChanged_RunGoGenerate func(context.Context) Where
 	var _ HereHasChanged_RunGoGenerate = Here
+	type LeaveErrorsHasChanged_RunGoGenerate func(context.Context) (mobula.Ref[int], error)
+	var _ LeaveErrorsHasChanged_RunGoGenerate = LeaveErrors
 	type LookHasChanged_RunGoGenerate func([]string) (Surroundings, error)
 	var _ LookHasChanged_RunGoGenerate = Look
 	type MakeHasChanged_RunGoGenerate func(int) []byte
@@ -3200,9 +3268,11 @@ func init() {
 {"name":"EchoText","id":"github.com/mobula-dev/mobula/tests/integration/work.EchoText","doc":"EchoText returns its argument.","parameters":[{"name":"s","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_STRING"}}]},
 {"name":"Effect","id":"github.com/mobula-dev/mobula/tests/integration/work.Effect","doc":"Effect passes a gate, which is its effect, and then another one before it returns.","parameters":[{"name":"address","type":{"kind":"KIND_STRING"}},{"name":"name","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Where"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Fail","id":"github.com/mobula-dev/mobula/tests/integration/work.Fail","doc":"Fail returns an error.","parameters":[{"name":"how","type":{"kind":"KIND_STRING"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
+{"name":"FailWith","id":"github.com/mobula-dev/mobula/tests/integration/work.FailWith","doc":"FailWith returns an error with a text.","parameters":[{"name":"text","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Fan","id":"github.com/mobula-dev/mobula/tests/integration/work.Fan","doc":"Fan calls Add that often and sums up what the calls return.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Flaky","id":"github.com/mobula-dev/mobula/tests/integration/work.Flaky","doc":"Flaky passes a gate, and fails in the way that the gate answers, or returns its attempt when it answers nothing.","parameters":[{"name":"address","type":{"kind":"KIND_STRING"}},{"name":"name","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Here","id":"github.com/mobula-dev/mobula/tests/integration/work.Here","doc":"Here tells where it runs.","results":[{"type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Where"}}]},
+{"name":"LeaveErrors","id":"github.com/mobula-dev/mobula/tests/integration/work.LeaveErrors","doc":"LeaveErrors makes three calls that fail. It reads the error \"read\", returns the ref of \"returned\", and drops the ref\nof \"dropped\".","results":[{"type":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Look","id":"github.com/mobula-dev/mobula/tests/integration/work.Look","doc":"Look tells what is around it: variables by name, and how much can be read from standard input.","parameters":[{"name":"names","type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}}],"results":[{"type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Surroundings"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Make","id":"github.com/mobula-dev/mobula/tests/integration/work.Make","doc":"Make returns that many bytes.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}]},
 {"name":"MakeLog","id":"github.com/mobula-dev/mobula/tests/integration/work.MakeLog","doc":"MakeLog makes a log and returns its handle, so that it outlives the task that made it.","parameters":[{"name":"first","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/integration/work.Log"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
