@@ -12,7 +12,7 @@ import (
 )
 
 // anotherAttemptContinues ends the message of an attempt that has lost.
-const anotherAttemptContinues = "was cancelled, because another attempt of it gives the result"
+const anotherAttemptContinues = "was cancelled in favour of another attempt"
 
 // kindsMax is for how many functions a job remembers the run times. It forgets all of them when it has more.
 const kindsMax = 1024
