@@ -59,7 +59,7 @@ func taskColumns() []column[*mobulav1.TaskInfo] {
 		{"STATE", "", func(t row) any { return taskState(t) }},
 		{"", "state", func(t row) any { return short(t.GetState()) }},
 		{"", "infeasible", func(t row) any { return t.GetInfeasible() }},
-		{"ATTEMPT", "", func(t row) any { return taskAttempt(t) }},
+		{"ATTEMPT", "", taskAttempt},
 		{"", "attempt", func(t row) any { return t.GetAttempt() }},
 		{"", "speculation", func(t row) any { return speculationOf(t) }},
 		{"AGE", "submitted", func(t row) any { return stamp(t.GetSubmittedUnixNs()) }},

@@ -54,7 +54,8 @@ func checkOneResult(h *history, x *work, reader *run, attempt uint32) {
 	case x.read != nil && x.read != r && !mayReplace(h, r, x.read) && !mayReplace(h, x.read, r):
 		h.report(twoResults, x, "%v gets the result of %v, although that of %v has been read", reader, r, x.read)
 	}
-	if x.read == nil && slices.ContainsFunc(x.runs, func(other *run) bool { return other != r && other.finished != 0 }) {
+	if x.read == nil &&
+		slices.ContainsFunc(x.runs, func(other *run) bool { return other != r && other.finished != 0 }) {
 		h.counts[loserFinished]++
 	}
 	x.read = r

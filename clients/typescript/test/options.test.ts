@@ -71,7 +71,10 @@ test("a job's default for extra attempts is MOBULA_SPECULATIVE_ATTEMPTS", (t) =>
 test("a task without retries refuses extra attempts", async () => {
   const square = remote.square.options({ speculativeAttempts: 1 });
   assert.equal(await mobula.get(square.remote(3)), 9);
-  await assert.rejects(mobula.get(remote.square.options({ speculativeAttempts: 1, maxRetries: 0 }).remote(3)), /max_retries is 0/);
+  await assert.rejects(
+    mobula.get(remote.square.options({ speculativeAttempts: 1, maxRetries: 0 }).remote(3)),
+    /max_retries is 0/,
+  );
 });
 
 test("a number outside its range is refused at once, with the range", () => {

@@ -81,8 +81,8 @@ func (ar *Arbiter) OnFailed(t *kernel.Task, e lifecycle.Effect) {
 	}
 }
 
-// OnRetry gives up one of two attempts that is about to be retried, on this node or by a peer. Otherwise a node on which
-// the task always fails would use up the retries, and its error would replace a healthy attempt.
+// OnRetry gives up one of two attempts that is about to be retried, on this node or by a peer. Otherwise a node on
+// which the task always fails would use up the retries, and its error would replace a healthy attempt.
 func (ar *Arbiter) OnRetry(t *kernel.Task) {
 	switch other := t.OtherAttempt(); {
 	case other == nil:

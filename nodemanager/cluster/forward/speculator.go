@@ -43,8 +43,8 @@ type Speculator struct {
 	watched map[*kernel.Job]bool // the jobs that have a timer
 }
 
-// OnScheduled is told of each task that is about to be queued or forwarded. It declines the extra attempt of a peer that
-// would have to wait, and reports whether it did.
+// OnScheduled is told of each task that is about to be queued or forwarded. It declines the extra attempt of a peer
+// that would have to wait, and reports whether it did.
 func (sp *Speculator) OnScheduled(t *kernel.Task) (declined bool) {
 	if t.MustCommit() && t.Speculation().OnlyIfIdle && !hasIdleLane(t.Template, sp.Shared) {
 		t.MarkReturned()
@@ -124,7 +124,8 @@ func (sp *Speculator) runningTasks(j *kernel.Job) (tasks []*kernel.Task, visited
 			return false
 		}
 		// The first attempt stands for both, unless it is not running.
-		if first := t.WithResults(); !first.Resultless() && (first == t || first.Run == 0 && first.ForwardedTo() == nil) {
+		if first := t.WithResults(); !first.Resultless() &&
+			(first == t || first.Run == 0 && first.ForwardedTo() == nil) {
 			tasks = append(tasks, first)
 		}
 		return true
@@ -229,7 +230,10 @@ func (sp *Speculator) start(t *kernel.Task, reason mobulav1.SpeculationReason, a
 	}
 	var l *kernel.Link
 	if avoid(nil) || !hasIdleLane(tmpl, sp.Shared) {
-		if l = sp.rooms.idlePeer(tmpl, func(l *kernel.Link) bool { return !avoid(l) && sp.isSpare(l, tmpl) }); l == nil {
+		if l = sp.rooms.idlePeer(
+			tmpl,
+			func(l *kernel.Link) bool { return !avoid(l) && sp.isSpare(l, tmpl) },
+		); l == nil {
 			return false
 		}
 	}

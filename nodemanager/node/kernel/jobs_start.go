@@ -39,7 +39,9 @@ func (jt *JobTable) Create(h *mobulav1.Hello) (*Job, error) {
 	if reason := InvalidPriority(h.GetPriority()); reason != "" {
 		return nil, Refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the job's %s", reason)
 	}
-	if reason := option.OutOfRange(&mobulav1.Options{SpeculativeAttempts: new(h.GetSpeculativeAttempts())}); reason != "" {
+	if reason := option.OutOfRange(
+		&mobulav1.Options{SpeculativeAttempts: new(h.GetSpeculativeAttempts())},
+	); reason != "" {
 		return nil, Refuse(mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT, "", "the job's %s", reason)
 	}
 	if size := len(h.GetPrevious()); size != 0 && size != previousBytes {

@@ -125,8 +125,8 @@ type TaskPort interface {
 	AttemptWon(t *Task)
 	// AttemptFailed reports that a task which may have other attempts has failed, before its results are resolved.
 	AttemptFailed(t *Task, e lifecycle.Effect)
-	// Commit resolves the results of a task for which MustCommit holds, once its owner has accepted them, and then calls
-	// finish. If the owner refuses, it fails the task, or calls finish if the task has failed already.
+	// Commit resolves the results of a task for which MustCommit holds, once its owner has accepted them, and then
+	// calls finish. If the owner refuses, it fails the task, or calls finish if the task has failed already.
 	Commit(t *Task, values []*ownership.Value, finish func())
 	// CountedInRecord reports whether the control plane must count a retry of a task before that retry starts.
 	CountedInRecord(t *Task) bool

@@ -70,8 +70,8 @@ func (t *Task) InheritRetries(replaced *Task) {
 	}
 }
 
-// AwaitsCommit records that a returned task waits for its owner to accept the results. Finished follows, unless the task
-// is stopped meanwhile. It then counts as executed.
+// AwaitsCommit records that a returned task waits for its owner to accept the results. Finished follows, unless the
+// task is stopped meanwhile. It then counts as executed.
 func (r Routing) AwaitsCommit(t *Task) { r.m.extra(t).begun = true }
 
 // RetriesUsed returns how many of its retries a task has used. It is 0 if they have no limit, or if the task was

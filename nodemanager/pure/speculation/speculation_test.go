@@ -125,7 +125,7 @@ func TestExtraAttemptsAddLittleWorkOnHealthyHosts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			k, random := new(speculation.Kind), rand.New(rand.NewPCG(1, 2)) //nolint:gosec // The seed must decide.
+			k, random := new(speculation.Kind), rand.New(rand.NewPCG(1, 2))
 			var needed, spent int64
 			for range 125 {
 				tasks := make([]*race, 8)
@@ -171,7 +171,7 @@ func TestDecisionsKeepTheInvariants(t *testing.T) {
 		case speculation.DropExtra:
 			right = task.HasExtra && (!first.Silent || task.Extra.Waits)
 		case speculation.Continue:
-			right = !(mayStart && first.Silent) && !(task.HasExtra && task.Extra.Waits)
+			right = (!mayStart || !first.Silent) && (!task.HasExtra || !task.Extra.Waits)
 		}
 		if !right {
 			t.Fatalf("the action for %+v is %d", task, speculation.Decide(task))
@@ -186,7 +186,8 @@ func TestASilentNodeNeedsNoBudget(t *testing.T) {
 	k.Lost(100 * usual)
 	task := &speculation.Task{Kind: k, Left: 1, First: speculation.Attempt{Age: 10 * usual}}
 	slow := speculation.Decide(task)
-	if task.First.Silent = true; slow != speculation.Continue || speculation.Decide(task) != speculation.StartForSilence {
+	if task.First.Silent = true; slow != speculation.Continue ||
+		speculation.Decide(task) != speculation.StartForSilence {
 		t.Errorf("the actions are %d and %d", slow, speculation.Decide(task))
 	}
 }

@@ -1,6 +1,9 @@
 package scenario
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // This file generates the family of seeds whose tasks may have extra attempts.
 
@@ -10,8 +13,8 @@ const FirstSpeculationSeed = 3_000_000_000_001
 // IsSpeculationSeed reports whether a seed belongs to the family.
 func IsSpeculationSeed(seed uint64) bool { return seed >= FirstSpeculationSeed }
 
-// speculationProgram runs rounds of equal tasks that leave some CPUs idle, while a node is slow or faults hit the nodes.
-// Readers on all nodes get the refs before the tasks have finished, so they are where the losing attempts are.
+// speculationProgram runs rounds of equal tasks that leave some CPUs idle, while a node is slow or faults hit the
+// nodes. Readers on all nodes get the refs before the tasks have finished, so they are where the losing attempts are.
 func (g *generator) speculationProgram(s *Scenario) {
 	if g.chance(60) { // At a half or a third of the speed, an attempt wins or loses by a small margin.
 		s.SlowNode, s.Slowdown = g.node(), pick(g, 2, 3, 10, 10)
@@ -53,7 +56,7 @@ func (g *generator) round(s *script, kind Op, usual time.Duration) (values []*va
 	for range 2*g.nodes - 1 - g.IntN(3) {
 		values = append(values, s.add(g.speculativeTask(kind, usual)))
 	}
-	waited := values
+	waited := slices.Clone(values)
 	for _, i := range g.Perm(g.nodes)[:g.IntN(g.nodes+1)] {
 		reader, body := g.newOp(Task), new(script)
 		reader.On, reader.Retries, reader.Refs = Node(i+1), 3, ids(values)
@@ -64,7 +67,7 @@ func (g *generator) round(s *script, kind Op, usual time.Duration) (values []*va
 			g.apply(body, Get, values[j])
 		}
 		reader.Body = body.ops
-		if waited = append(waited[:len(waited):len(waited)], s.add(reader)); g.chance(30) {
+		if waited = append(waited, s.add(reader)); g.chance(30) {
 			g.pause(s, usual)
 		}
 	}
@@ -79,7 +82,8 @@ func (g *generator) round(s *script, kind Op, usual time.Duration) (values []*va
 	return values
 }
 
-// speculativeTask returns a task that runs for about the usual time. Its result may be large, have a ref or be an error.
+// speculativeTask returns a task that runs for about the usual time. Its result may be large, have a ref or be an
+// error.
 func (g *generator) speculativeTask(kind Op, usual time.Duration) Op {
 	o, sleep := kind, g.newOp(Sleep)
 	o.ID, o.Stored, o.Raises = g.newOp(Task).ID, g.chance(35), g.chance(8)
