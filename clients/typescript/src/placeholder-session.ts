@@ -2,6 +2,7 @@ import { Entry, ID_BYTES } from "./entry.js";
 import { MobulaError } from "./errors.js";
 import type { Session } from "./session.js";
 import { type Loading, running } from "./task.js";
+import { UnreadErrors } from "./unread-errors.js";
 
 const placeholders = new WeakMap<Loading, Session>();
 
@@ -20,6 +21,7 @@ export function placeholderSession(load: Loading, { directory, welcome }: Sessio
     welcome,
     ended: false,
     driver: undefined,
+    unread: new UnreadErrors(nothing), // No error ever arrives.
     admit: refuseTask,
     check: refuseTask,
     ask: refuseTask,

@@ -73,7 +73,7 @@ test("a task without retries refuses extra attempts", async () => {
   assert.equal(await mobula.get(square.remote(3)), 9);
   await assert.rejects(
     mobula.get(remote.square.options({ speculativeAttempts: 1, maxRetries: 0 }).remote(3)),
-    /max_retries is 0/,
+    /maxRetries is 0/,
   );
 });
 
