@@ -116,6 +116,15 @@ func RetryDelayMax(d time.Duration) Option { return number("retry_delay_max", d)
 // "mobula.TimeLimitExceeded". Actors and their methods cannot have a time limit.
 func TimeLimit(d time.Duration) Option { return number("time_limit", d) }
 
+// SpeculativeAttempts allows up to n extra attempts of a task while an earlier one may still run. One starts on an idle
+// CPU of another node when the task's node is silent, or when the task runs much longer than others of its function.
+// The first result wins, and the other attempt is cancelled. The default is MOBULA_SPECULATIVE_ATTEMPTS in the driver's
+// environment, or else 0.
+//
+// The task must be safe to run twice at the same time. Streams, tasks without retries, and tasks with a placement group
+// or a node affinity refuse the option.
+func SpeculativeAttempts(n int) Option { return number("speculative_attempts", n) }
+
 // MaxRestarts is how often an actor is restarted after its process dies. The default is 0, and -1 means no limit. The
 // actor's state is kept only if it has the methods Checkpoint and Restore.
 func MaxRestarts(n int) Option { return number("max_restarts", n) }

@@ -18,7 +18,7 @@ var aboutNoWork = []string{
 	"kernel.QueryServer.answer", "kernel.QueryServer.KeyValue", "kernel.BadRequest", "kernel.Refuse",
 	"execution.ActorResolver.find", "view.Explainer.OnQuery", "view.Lister.StateCall", "service.router.Query",
 	// These say why something was stopped. The lifecycle package adds the execution for each call.
-	"execution.TaskTable.Cancel", "execution.ActorTable.AliasTo", "execution.GroupTable.Stop",
+	"execution.TaskTable.cancelAttempt", "execution.ActorTable.AliasTo", "execution.GroupTable.Stop",
 	"errorreason.Actor.errorOf",
 	// The callers of these add the execution.
 	"errorreason.ObjectLost", "objects.unreadable", "workers.Table.StartError", "workers.Table.StartFailed",

@@ -45,7 +45,9 @@ def session(node):
 
 
 @pytest.fixture
-def worker(node):
+def worker(node, monkeypatch):
+    # Other tests import the collectives, and a worker with those copies its small arguments.
+    monkeypatch.delitem(sys.modules, "mobula.util.collective", raising=False)
     session = node.open(pb.ROLE_WORKER)
     yield session
     node.close()
