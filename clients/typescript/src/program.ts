@@ -15,6 +15,7 @@ import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
 import { GoSetup } from "./go-setup.js";
 import { inTypeScript } from "./hints.js";
+import { jobPriority, jobSpeculativeAttempts } from "./job-options.js";
 import { environment, remoteWorkerArgs, SETUP_VARIABLE, workerArgs } from "./launch.js";
 import { reportMetrics } from "./metrics-report.js";
 import { names } from "./modules.js";
@@ -30,7 +31,6 @@ import {
 } from "./node.js";
 import { unappliedOption } from "./numbers.js";
 import { invalid, warnOfUnknown } from "./options.js";
-import { jobPriority, jobSpeculativeAttempts } from "./job-options.js";
 import { type Project, readProject, readWorkingDirectory, sendProject } from "./project.js";
 import { currentSession, getValue, type Held, heldBy, packFor, Ref, use } from "./refs.js";
 import { joinRelay, reachCluster } from "./relay.js";

@@ -8,9 +8,9 @@ import { create } from "@bufbuild/protobuf";
 
 import { WelcomeSchema } from "../src/gen/mobula/v1/session_pb.js";
 import * as mobula from "../src/index.js";
+import { jobPriority, jobSpeculativeAttempts } from "../src/job-options.js";
 import { unappliedOption } from "../src/numbers.js";
 import { encode } from "../src/options.js";
-import { jobPriority, jobSpeculativeAttempts } from "../src/job-options.js";
 import { installPackage, testNode } from "./cluster.js";
 import { eventually } from "./framework.js";
 import * as remote from "./remote.js";
