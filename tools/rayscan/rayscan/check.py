@@ -9,6 +9,7 @@ import json
 import sys
 import warnings
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Literal
 
 from rayscan import objects
@@ -24,7 +25,7 @@ State = Literal["works", "imports", "missing", "unknown"]
 
 
 class _LookupFailure(Exception):
-    """A name was not found. No handler around a lookup names the original error, which would make it a probe."""
+    """A name was not found."""
 
     def __init__(self, error: BaseException) -> None:
         cause = error if isinstance(error, ImportError) else error.__cause__
@@ -37,10 +38,14 @@ def _is_placeholder(value: object) -> bool:
 
 
 def _execute(statement: str, owner: object) -> Any:
-    """Runs a statement that binds ``found``, as the top level of a module does."""
+    """Runs a statement that binds ``found``, as the top level of a module does.
+
+    It runs on another thread, because Mobula would take the handlers of this one for a test of an optional feature.
+    """
     scope = {"owner": owner}
     try:
-        exec(statement, scope)
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(exec, statement, scope).result()
     except (ImportError, AttributeError) as error:
         raise _LookupFailure(error) from error
     return scope["found"]
