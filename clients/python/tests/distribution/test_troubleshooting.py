@@ -167,6 +167,26 @@ def exceed_the_memory_threshold(setting: Setting, words: str) -> None:
         run(lambda: (bytearray(64 << 20), time.sleep(3600)))
 
 
+def output_of(setting: Setting, program: str) -> str:
+    """Runs a program for Ray on the head, and returns what it has written to its standard error."""
+    (setting.directory / "program.py").write_text(program)
+    return subprocess.run(
+        [sys.executable, "-m", "mobula.ray", "program.py"],
+        cwd=setting.directory,
+        env=os.environ | {"MOBULA_ADDRESS": str(setting.head.directory)},
+        capture_output=True,
+        text=True,
+        timeout=SECONDS,
+        check=False,
+    ).stderr
+
+
+@symptom("Unhandled error")
+def drop_a_failed_ref(setting: Setting, words: str) -> None:
+    wait = "ray.get(ray.remote(lambda: time.sleep(1)).remote())"
+    assert words in output_of(setting, f"import ray, time\nray.remote(lambda: 1 / 0).remote()\n{wait}")
+
+
 @symptom("StoreFull")
 def overfill_a_store_without_spilling(_: Setting, words: str) -> None:
     mobula.shutdown()
@@ -215,6 +235,11 @@ def change_a_shared_array(_: Setting, words: str) -> None:
 
     with fails_with(words):
         run(lambda array: array.fill(1), np.zeros(100_000))
+
+
+@symptom("is not part of this version of Mobula")
+def use_a_missing_name(setting: Setting, words: str) -> None:
+    assert words in output_of(setting, "from ray.dashboard.head import DashboardHead\nDashboardHead()")
 
 
 @symptom("nothing is listening at")
