@@ -42,7 +42,7 @@ conda-program = tools/cached.sh $(1) '' \
 .bin/minio.built:
 	@if command -v micromamba >/dev/null; then $(call conda-program,minio,minio-server); fi
 
-# Projects of pixi are tested on separate hosts. Without micromamba, that test is skipped.
+# Projects of pixi are tested in submissions and on separate hosts. Without micromamba, those tests are skipped.
 .bin/pixi.built:
 	@if command -v micromamba >/dev/null; then $(call conda-program,pixi,pixi); fi
 

@@ -86,7 +86,7 @@ typescript-test: python typescript go-actors ## Run the quick tests of the TypeS
 	@$(NODE_TEST) $(NODE_OFFLINE) npm --prefix clients/typescript run --silent test $(call label,typescript)
 
 .PHONY: package-test
-package-test: python typescript ## Build the Python packages, check typed programs and the docs, and run Mobula with pip, Jupyter and Dask.
+package-test: python typescript .bin/pixi.built ## Build the Python packages, check typed programs and the docs, and run Mobula with pip, Jupyter and Dask.
 	@$(call pytest-in,.venv) $(PARALLEL) -m 'long(ci=True)'
 	@cd tools/release && ../../.venv/bin/python $(PYTEST) -p no:asyncio test_build.py
 
