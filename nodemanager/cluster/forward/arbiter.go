@@ -131,7 +131,7 @@ func (*Arbiter) OnFinished(t *kernel.Task, ran int64) {
 // each round of tasks.
 func kindOf(t *kernel.Template) *speculation.Kind { return searchOf(t).kindOf(t) }
 
-// kindOf is the function kindOf.
+// kindOf looks the kind of a template up on first use, and keeps it, so that a finished task computes no digest.
 func (s *peerSearch) kindOf(t *kernel.Template) *speculation.Kind {
 	if s.kind == nil {
 		digest := fnv.New64a()
