@@ -12,7 +12,7 @@ from __future__ import annotations
 import ctypes
 import pickle
 from collections.abc import Callable
-from functools import cache, partial
+from functools import cache, lru_cache, partial
 from typing import Any
 
 import torch
@@ -77,9 +77,9 @@ def _name_of(dtype: object) -> str:
     return str(dtype).removeprefix("torch.")
 
 
-@cache
-def _array_type(exponent: int) -> Any:
-    return ctypes.c_ubyte * (1 << exponent)
+@lru_cache(maxsize=256)
+def _array_type(size: int) -> Any:
+    return ctypes.c_ubyte * size
 
 
 def _content(storage: Any, contents: Contents) -> tuple[object, ...] | None:
@@ -96,9 +96,10 @@ def _content(storage: Any, contents: Contents) -> tuple[object, ...] | None:
     if size < _OUT_OF_BAND_MIN:
         return (ctypes.string_at(address, size),)
     if key not in contents:  # Tensor.numpy would be simpler, but it forbids the sender to resize the tensor afterwards
-        array = _array_type(size.bit_length()).from_address(address)
+        array = _array_type(size).from_address(address)
         array.storage = storage
-        contents[key] = (pickle.PickleBuffer(memoryview(array).cast("B")[:size].toreadonly()), [])
+        # The buffer must not wrap a memoryview. Before Python 3.12.7, the garbage collector crashes on such a pair.
+        contents[key] = (pickle.PickleBuffer(array), [])
     return contents[key]
 
 
@@ -149,5 +150,5 @@ def _writable_storage(data: Any) -> Any:
             return tensor_storage.over(mapped)
     storage = torch.UntypedStorage(size, device=_CPU)
     if size:
-        memoryview(_array_type(size.bit_length()).from_address(storage.data_ptr())).cast("B")[:size] = view
+        memoryview(_array_type(size).from_address(storage.data_ptr())).cast("B")[:] = view
     return storage

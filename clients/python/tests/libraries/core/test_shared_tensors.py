@@ -7,6 +7,7 @@ import os
 import pickle
 import random
 import sys
+import weakref
 from pathlib import Path
 
 import pytest
@@ -138,6 +139,17 @@ def test_other_layouts_arrive_as_with_pickle():
         torch.tensor(2.5),
     ]
     assert repr(through_store(sent)) == repr(pickle.loads(pickle.dumps(sent)))
+
+
+def test_the_garbage_collector_frees_a_packed_tensor_in_a_cycle():
+    """A failed call leaves such a cycle if the program keeps the exception in a variable."""
+    tensor = filled(1, MIB)
+    storage = weakref.ref(tensor.untyped_storage())
+    cycle = [_values.pack(tensor)]
+    cycle.append(cycle)
+    del tensor, cycle
+    gc.collect()
+    assert storage() is None
 
 
 def test_a_module_with_tied_weights_trains_as_after_pickle():
