@@ -66,6 +66,9 @@ def pytest_configure(config: pytest.Config) -> None:
     )
     config.addinivalue_line("markers", "quick_cases(*ids): the other cases of this parametrized test are long")
     needs.register(config)
+    # With --dist loadfile, the replacement of a crashed process gets files that have finished, and then waits for ever.
+    if getattr(config.option, "maxworkerrestart", "") is None:
+        config.option.maxworkerrestart = "0"
     if importlib.util.find_spec("hypothesis"):  # The conformance suite also runs in an environment without it.
         _configure_hypothesis()
 
