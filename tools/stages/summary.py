@@ -11,6 +11,7 @@ from reports import Case
 
 _SHOWN = 20
 _MESSAGE_CHARACTERS = 300
+_CRASH = "Fatal Python error"
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,12 +81,24 @@ def lines(results: Sequence[Result], wall_s: float) -> Iterator[str]:
         yield f"\ntests: {counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped"
 
 
+def _crash(output: str) -> list[str]:
+    """Returns the cause of the first crash of Python in the output, and the top of the crashed thread's stack."""
+    _, found, rest = output.partition(_CRASH)
+    if not found:
+        return []
+    cause, _, stacks = rest.partition("\n")
+    return [found + cause, *stacks[max(stacks.find("Current thread"), 0) :].splitlines()[:_SHOWN]]
+
+
 def _problems(result: Result) -> Iterator[str]:
     failed = [case for case in result.cases if case.outcome == "failed"]
     unfinished = [case for case in result.cases if case.outcome == "not run"]
     if failed or (result.exit.problem and result.output):
         yield f"\n### {result.stage}: {result.verdict}. Its output ends with:"
         yield from (line[:_MESSAGE_CHARACTERS] for line in result.output.splitlines()[-_SHOWN:])
+        if crash := _crash(result.output):
+            yield f"\n### {result.stage}: Python has crashed"
+            yield from (line[:_MESSAGE_CHARACTERS] for line in crash)
     for title, cases in (
         ("these tests failed", failed),
         ("these tests were not run to their end", unfinished),

@@ -45,6 +45,13 @@ def test_the_stages_after_a_failure_still_run():
     assert Path("ran").exists()
 
 
+def test_the_summary_shows_a_crash_long_before_the_end_of_the_output():
+    write({"crash.py": "import ctypes\ndef read_null(): ctypes.string_at(0)\nread_null()"})
+    define({"first": f"{sys.executable} -X faulthandler crash.py || seq 100; false"})
+    shown = subprocess.run(RUN, capture_output=True, text=True).stdout.partition("### first: Python has crashed")[2]
+    assert "Segmentation fault" in shown and "in read_null" in shown
+
+
 def test_one_stage_can_be_chosen():
     define({"first": "false", "second": "true"})
     assert run("second") == {"second": "passed"}
