@@ -15,10 +15,10 @@ run-tests = $(MAKE) --keep-going MARKS='$(2)' $(if $(GO_PATHS),$(1) PKG='$(GO_PA
 	@$(call run-tests,go-test,not long)
 
 # Some long tests need most of a core, so fewer run at a time.
-%-long: ## Run the long tests of a component. Its Go tests of both tiers run under the race detector.
+%-long: .bin/pixi.built ## Run the long tests of a component. Its Go tests of both tiers run under the race detector.
 	@$(call run-tests,long-race-test,long) TEST_JOBS=$$((($(TEST_JOBS) + 1) / 2))
 
-%-guides: ## Run the examples in the guides of a component.
+%-guides: .bin/pixi.built ## Run the examples in the guides of a component.
 	@$(LONG) $(call run-tests,go-test,)
 
 .PHONY: typescript-guides
