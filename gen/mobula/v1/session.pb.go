@@ -7895,7 +7895,9 @@ type CancelTask struct {
 	// The task's Execute.handle.
 	Handle uint64 `protobuf:"varint,1,opt,name=handle,proto3" json:"handle,omitempty"`
 	// The reason, as readable text.
-	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Another attempt of the task has won. The worker must not cancel the tasks and calls that this attempt has submitted.
+	Superseded    bool `protobuf:"varint,3,opt,name=superseded,proto3" json:"superseded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7942,6 +7944,13 @@ func (x *CancelTask) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *CancelTask) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
 }
 
 // ActorGone tells a worker that an actor's state may be dropped. The actor's node also sends it to the owner node, when the actor restarts after its
@@ -8729,11 +8738,14 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x04lane\x18\x01 \x01(\rR\x04lane\"9\n" +
 	"\aRevoked\x12\x12\n" +
 	"\x04lane\x18\x01 \x01(\rR\x04lane\x12\x1a\n" +
-	"\breturned\x18\x02 \x03(\x04R\breturned\"<\n" +
+	"\breturned\x18\x02 \x03(\x04R\breturned\"\\\n" +
 	"\n" +
 	"CancelTask\x12\x16\n" +
 	"\x06handle\x18\x01 \x01(\x04R\x06handle\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x91\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\x03 \x01(\bR\n" +
+	"superseded\"\x91\x01\n" +
 	"\tActorGone\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12+\n" +

@@ -84,7 +84,7 @@ func (ts *TaskTable) Interrupt(t *kernel.Task, e lifecycle.Effect) {
 		return
 	}
 	ts.Loop.SendAndSignal(kernel.WorkerBehind(e.Executor), mobulav1.FrameKind_FRAME_KIND_CANCEL_TASK,
-		&mobulav1.CancelTask{Handle: t.Run, Reason: e.Error.GetMessage()})
+		&mobulav1.CancelTask{Handle: t.Run, Reason: e.Error.GetMessage(), Superseded: t.HasLost()})
 	t.StopTimer()
 	if e.Delay > 0 {
 		t.StartTimer(time.Duration(e.Delay), func() {

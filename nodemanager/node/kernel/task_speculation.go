@@ -44,6 +44,9 @@ func (t *Task) OtherAttempt() *Task {
 // listed nor counted as a task.
 func (t *Task) Resultless() bool { return t.Extra != nil && t.Extend().speculation.resultless }
 
+// HasLost reports whether this attempt was given up in favour of another one.
+func (t *Task) HasLost() bool { return t.Resultless() && t.OtherAttempt() == nil }
+
 // MustCommit reports whether the owner of a forwarded task must accept its results before anybody reads them.
 func (t *Task) MustCommit() bool { return t.Extra != nil && t.Extend().speculation.MustCommit }
 

@@ -1450,12 +1450,14 @@ class Revoked(_message.Message):
     def __init__(self, lane: _Optional[int] = ..., returned: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class CancelTask(_message.Message):
-    __slots__ = ("handle", "reason")
+    __slots__ = ("handle", "reason", "superseded")
     HANDLE_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    SUPERSEDED_FIELD_NUMBER: _ClassVar[int]
     handle: int
     reason: str
-    def __init__(self, handle: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+    superseded: bool
+    def __init__(self, handle: _Optional[int] = ..., reason: _Optional[str] = ..., superseded: bool = ...) -> None: ...
 
 class ActorGone(_message.Message):
     __slots__ = ("actor_id", "incarnation", "death", "replaced")
