@@ -82,11 +82,14 @@ func (ar *Arbiter) OnFailed(t *kernel.Task, e lifecycle.Effect) {
 }
 
 // OnRetry gives up one of two attempts that is about to be retried, on this node or by a peer. Otherwise a node on
-// which the task always fails would use up the retries, and its error would replace a healthy attempt.
+// which the task always fails would use up the retries, and its error would replace a healthy attempt. If the
+// other attempt is on a silent node, that one is given up instead, and the task is retried as usual.
 func (ar *Arbiter) OnRetry(t *kernel.Task) {
 	switch other := t.OtherAttempt(); {
 	case other == nil:
 	case other.Done(): // It has failed in the same event, and its effect is still to come.
+		ar.Keep(t)
+	case isSilent(other.ForwardedTo(), ar.Loop.Now()):
 		ar.Keep(t)
 	default:
 		ar.dropOther(other)

@@ -160,6 +160,11 @@ func (sp *Speculator) probe(l *kernel.Link) {
 	})
 }
 
+// isSilent reports whether the peer of a link has left a probe unanswered. nil stands for this node.
+func isSilent(l *kernel.Link, now int64) bool {
+	return l != nil && forwardingOf(l).liveness.Silent(forwardingOf(l).heardAt, now)
+}
+
 // describe returns the state of the task whose results a record has.
 func (sp *Speculator) describe(t *kernel.Task) speculation.Task {
 	state := speculation.Task{Kind: kindOf(t.Template), First: sp.attemptOf(t)}
@@ -177,9 +182,8 @@ func (sp *Speculator) attemptOf(t *kernel.Task) (a speculation.Attempt) {
 	now := sp.Loop.Now()
 	switch l := t.ForwardedTo(); {
 	case l != nil:
-		fw := forwardingOf(l)
-		a.Silent = fw.liveness.Silent(fw.heardAt, now)
-		if e := fw.forwarded[t.Run]; e != nil {
+		a.Silent = isSilent(l, now)
+		if e := forwardingOf(l).forwarded[t.Run]; e != nil {
 			a.Age, a.Committed = now-e.sent, e.committed
 		}
 	case t.Run != 0:
@@ -211,9 +215,7 @@ func (sp *Speculator) startAll(due []dueTask) {
 		avoid := func(l *kernel.Link) bool { return late[l] }
 		if d.silent { // A slow node is better than a silent one.
 			reason = mobulav1.SpeculationReason_SPECULATION_REASON_SILENT_NODE
-			avoid = func(l *kernel.Link) bool {
-				return l != nil && forwardingOf(l).liveness.Silent(forwardingOf(l).heardAt, sp.Loop.Now())
-			}
+			avoid = func(l *kernel.Link) bool { return isSilent(l, sp.Loop.Now()) }
 		}
 		if !sp.start(t, reason, avoid) {
 			full[t.Template] = true

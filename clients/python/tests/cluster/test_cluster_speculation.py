@@ -1,6 +1,7 @@
 """Extra attempts of slow tasks, with real workers. The simulator has the faults and the races."""
 
 import json
+import os
 import subprocess
 import time
 import uuid
@@ -8,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.eventually import eventually
+from support.freezing import frozen
 from support.nodes import nodes
 
 import mobula
@@ -87,6 +89,29 @@ def test_the_default_of_a_job_applies_to_tasks_that_may_run_again(
     (tmp_path / "nodes").touch()
     ref = measured(mobula.remote(num_cpus=1, **options)(stalls_once)).remote(tmp_path)
     assert bool(mobula.wait([ref], timeout=60 if speculates else 3)[0]) == speculates
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("accident", ["error", "crash"])
+def test_an_extra_attempt_is_retried_while_the_first_one_is_on_a_silent_node(cluster, tmp_path, accident):
+    def work():
+        number = len(list(tmp_path.iterdir()))
+        (tmp_path / str(number)).write_text(mobula.get_runtime_context().get_node_id())
+        if number == 0:
+            time.sleep(600)
+        if number == 1 and accident == "crash":
+            os._exit(1)
+        if number == 1:
+            raise KeyError
+        return number
+
+    cluster.add_node(num_cpus=0)
+    members = [cluster.add_node(num_cpus=1) for _ in range(2)]
+    mobula.init(address=cluster.address)
+    ref = mobula.remote(speculative_attempts=1, retry_exceptions=True, max_retries=2)(work).remote()
+    first = eventually(lambda: (tmp_path / "0").exists() and (tmp_path / "0").read_text())
+    with frozen(next(node for node in members if node.node_id == first)):
+        assert mobula.get(ref, timeout=20) == 2  # The lease is longer.
 
 
 def test_an_actor_refuses_the_option_with_the_reason():
