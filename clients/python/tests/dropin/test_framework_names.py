@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from mobula.ray._bridge import authentication
+from mobula.ray._private import worker
 from mobula.ray._substitutes import accelerators, logs, timer
 
 
@@ -44,6 +45,22 @@ ray.worker.global_worker.core_worker
     last = done.stderr.splitlines()[-1]
     assert last.startswith("AttributeError: ray._private.worker.global_worker.core_worker"), done.stderr
     assert "MOBULA_RAY=0" in last
+
+
+def test_a_program_may_assign_the_private_attributes_of_rays_objects() -> None:
+    program = """
+import ray
+function, cls = ray.remote(lambda: 1), ray.remote(type("Mill", (), {}))
+function._num_cpus = function._default_options = cls.__ray_metadata__ = "own"
+assert function._num_cpus == function._default_options == cls.__ray_metadata__ == "own"
+"""
+    subprocess.run([sys.executable, "-m", "mobula.ray", "-c", program], check=True, timeout=60)
+
+
+def test_a_batch_of_log_lines_is_printed_to_its_stream(capsys: pytest.CaptureFixture[str]) -> None:
+    worker.print_to_stdstream({"lines": ["one", "two"], "pid": 7, "actor_name": "Mill", "is_err": True}, False)
+    worker.print_to_stdstream({"lines": ["three"], "pid": 7}, True)
+    assert capsys.readouterr() == ("three\n", "(Mill pid=7) one\n(Mill pid=7) two\n")
 
 
 def test_the_timer_averages_its_window() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -206,15 +207,131 @@ try:
 except ImportError as error:
     raise SystemExit("install Ray") from error
 
+import asyncio, concurrent.futures, sys
+
 def main():
-    import ray.dashboard.head
-    return True
+    from ray.util import connect
+
+async def later():
+    main()
 
 try:
-    done = main()
+    main()
+except Exception as error:
+    print(error)
+    sys.exit(1)
+with open(__file__):
+    asyncio.run(later())
+with concurrent.futures.ThreadPoolExecutor() as threads:
+    threads.submit(main).result()
+"""
+    run(tmp_path, program)
+
+
+@pytest.mark.parametrize(
+    "runner", [("pytest", "-q", "suite/test_it.py"), ("suite.test_it",), ("unittest", "suite.test_it")]
+)
+def test_the_handlers_of_what_runs_a_program_are_no_test(tmp_path: Path, runner: tuple[str, ...]) -> None:
+    (tmp_path / "suite").mkdir()
+    (tmp_path / "suite/__init__.py").write_text("from ray.util import connect")
+    (tmp_path / "suite/test_it.py").write_text(
+        "import unittest\nclass It(unittest.TestCase):\n    def test(self):\n        from ray.util import connect"
+    )
+    command = [sys.executable, "-m", "mobula.ray", "-m", *runner]
+    variables = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": ""}
+    done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+FALLBACKS = """
+import asyncio, concurrent.futures, sys
+
+def load():
+    from ray.util import connect
+    raise SystemExit(f"the fallback around line {sys._getframe(1).f_lineno} was not taken")
+
+async def later():
+    load()
+
+@contextlib.contextmanager
+def optional():
+    try:
+        yield
+    except ImportError:
+        pass
+
+class Deferred:
+    def __enter__(self):
+        pass
+
+    def __exit__(self, *error):
+        return True
+
+try:
+    load()
 except Exception:
-    done = False
-assert done
+    pass
+try:
+    importlib.import_module("backend")
+except:
+    pass
+try:
+    asyncio.run(later())
+except Exception:
+    pass
+with contextlib.suppress(Exception):
+    load()
+with optional():
+    load()
+with Deferred():
+    from ray.util import connect
+assert "connect" not in globals()
+exec("try: load()\\nexcept Exception: pass")
+
+def use():
+    from ray.util import connect
+    connect("address")
+
+try:
+    concurrent.futures.ThreadPoolExecutor().submit(use).result()
+except ModuleNotFoundError:
+    pass
+try:
+    from ray._private.accelerators import NvidiaGPUAcceleratorManager
+    raise SystemExit("a partial substitute was found")
+except ImportError:
+    pass
+try:
+    from ray._private.log_monitor import LogMonitor
+    raise SystemExit("a placeholder was found")
+except ImportError:
+    pass
+try:
+    load()
+except ImportError:
+    sys.exit(0)
+"""
+
+
+def test_a_program_takes_its_fallback_wherever_its_handler_is(tmp_path: Path) -> None:
+    run(tmp_path, FALLBACKS, backend="import __main__\n__main__.load()")
+
+
+@pytest.mark.long
+def test_a_handler_counts_beyond_the_frames_of_mobula_and_in_the_caller_of_a_task(binary: str, tmp_path: Path) -> None:
+    program = """
+class Loading:
+    def __reduce__(self):
+        return exec, ("from ray.util import connect", {})
+
+@ray.remote
+def use():
+    from ray.util import connect
+    connect("address")
+
+ray.init(num_cpus=1)
+error_of(lambda: ray.get(ray.put(Loading())), Exception)
+error_of(lambda: ray.get(use.remote()), ImportError)
 """
     run(tmp_path, program)
 

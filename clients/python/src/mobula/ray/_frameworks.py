@@ -138,6 +138,9 @@ SUBSTITUTES = {
 }
 """The module of ``_substitutes`` that stands for each of these, unless the bridge has Ray's own."""
 
+PARTIAL = frozenset(name for name, home in SUBSTITUTES.items() if home == "accelerators") | {"ray._private.log_monitor"}
+"""The substitutes that may fail at their use. An import statement with a fallback does not find them."""
+
 
 def find(name: str) -> ModuleSpec | None:
     """Returns the spec of ``mobula.NAME`` if ``name`` is one of these modules or a package above one.

@@ -162,6 +162,8 @@ class _Finder(MetaPathFinder):
             return None
         home = _HOME + fullname.removeprefix("ray")
         found = _find(home)
+        if found is not None and _is_substitute(found) and _missing.hides(fullname):
+            return refuse(fullname)
         if found is not None:
             return ModuleSpec(
                 fullname, Alias(home), origin=found.origin, is_package=found.submodule_search_locations is not None
@@ -201,6 +203,10 @@ class Alias(Loader):
 
     def exec_module(self, module: ModuleType) -> None:
         module.__spec__ = self._spec  # importlib has replaced it with the spec of the alias.
+
+
+def _is_substitute(spec: ModuleSpec) -> bool:
+    return isinstance(spec.loader, Alias) and spec.loader._home.startswith(f"{_HOME}._substitutes.")
 
 
 def _for_frameworks(name: str) -> ModuleSpec | None:

@@ -43,11 +43,21 @@ _PROPERTIES: dict[type, dict[str, Callable[[Any], object]]] = {
 }
 
 
+class _Computed:
+    """A property that a program may replace, by assigning an attribute of the same name."""
+
+    def __init__(self, read: Callable[[Any], object]) -> None:
+        self._read = read
+
+    def __get__(self, instance: object, owner: type | None = None) -> object:
+        return self if instance is None else self._read(instance)
+
+
 def install() -> None:
     """Adds the attributes to the classes of this process."""
     for cls, properties in _PROPERTIES.items():
         for name, read in properties.items():
-            setattr(cls, name, property(read))
+            setattr(cls, name, _Computed(read))
 
 
 def explain_missing(cls: type, name: str) -> None:

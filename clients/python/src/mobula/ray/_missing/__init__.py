@@ -67,3 +67,10 @@ def find(name: str) -> ModuleSpec | None:
     from mobula.ray._missing import lookup
 
     return lookup.module(name, sys._getframe(2))
+
+
+def hides(name: str) -> bool:
+    """Reports whether the import of a substitute must fail, because the program has a fallback that works better."""
+    from mobula.ray._missing import lookup
+
+    return lookup.prefers_fallback(name, sys._getframe(2))

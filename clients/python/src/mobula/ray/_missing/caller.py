@@ -7,6 +7,7 @@ import dis
 import functools
 import inspect
 import linecache
+import sys
 import warnings
 from collections.abc import Iterator
 from types import FrameType
@@ -17,6 +18,17 @@ ATTRIBUTE_ERRORS = frozenset({"AttributeError"})
 _ALL_ERRORS = frozenset({"Exception", "BaseException"})
 _ANSWERS = frozenset({"AttributeError", "SkipTest"})
 """A handler that raises one of these tells ``hasattr`` or a test runner that a feature is absent."""
+_LOADERS = frozenset({"_frozen_importlib", "importlib", "mobula", "runpy", "unittest"})
+"""The packages none of whose handlers is the program's."""
+_RUNNERS = sys.stdlib_module_names | {"_pytest", "hydra", "pluggy", "ray"}
+"""The packages that catch all exceptions of the program's functions, only to report them or to pass them on."""
+_OUTERMOST = frozenset({"IPython.core.interactiveshell", "_pytest.runner"})
+"""The modules that run a cell or a test. No error of the program gets past them."""
+
+
+def _module(frame: FrameType) -> str:
+    """Returns the name of a frame's module, also if that runs as ``__main__``."""
+    return str(getattr(frame.f_globals.get("__spec__"), "name", frame.f_globals.get("__name__")))
 
 
 def is_importlib(frame: FrameType) -> bool:
@@ -34,6 +46,11 @@ def _instruction(frame: FrameType) -> str:
 def imports(frame: FrameType) -> bool:
     """Reports whether a frame asks for a name on behalf of ``from module import name``."""
     return frame.f_code.co_name == "_handle_fromlist" or _instruction(frame) == "IMPORT_FROM"
+
+
+def runs_import(frame: FrameType) -> bool:
+    """Reports whether a frame is at an ``import`` statement."""
+    return _instruction(frame) in ("IMPORT_FROM", "IMPORT_NAME")
 
 
 def declares(frame: FrameType) -> bool:
@@ -57,35 +74,36 @@ def decorates(frame: FrameType) -> bool:
 def probes(frame: FrameType, errors: frozenset[str]) -> bool:
     """Reports whether the program would catch one of these errors from this frame, and go on without the name.
 
-    A handler of all exceptions counts only directly around the lookup or around an import. Elsewhere it reports
-    failures, and does not test for a feature. The frames of Mobula, which runs a worker's code, end the search.
+    Every handler on the stack counts, also one of all exceptions, unless it belongs to code that only runs the program.
     """
-    direct = True
     raised = set(errors)
     current: FrameType | None = frame
-    while current is not None and not str(current.f_globals.get("__name__")).startswith("mobula."):
-        if is_importlib(current):
-            direct = True
-        elif _catches(current, raised, direct):
+    while current is not None and (module := _module(current)) not in _OUTERMOST:
+        package = module.partition(".")[0]
+        only_runs = package in _RUNNERS and current is not frame and not runs_import(current)
+        if package not in _LOADERS and _catches(current, raised, frozenset() if only_runs else _ALL_ERRORS):
             return True
-        else:
-            direct = False
         current = current.f_back
     return False
 
 
-def _catches(frame: FrameType, raised: set[str], direct: bool) -> bool:
-    """Reports whether a frame handles one of the raised errors. It adds those that its handlers raise instead."""
-    entries = dis.Bytecode(frame.f_code).exception_entries  # type: ignore[attr-defined]
+def _catches(frame: FrameType, raised: set[str], general: frozenset[str]) -> bool:
+    """Reports whether a frame handles one of the raised errors. It adds those that its handlers raise instead.
+
+    ``general`` are further names by which a handler counts.
+    """
+    code = frame.f_code
+    entries = dis.Bytecode(code).exception_entries  # type: ignore[attr-defined]
     if not any(entry.start <= frame.f_lasti < entry.end for entry in entries):
         return False
     nodes = _enclosing(frame)
-    if nodes is None:
-        return direct or not raised.isdisjoint(frame.f_code.co_names)
+    if nodes is None:  # From Python 3.12 on, every generator and coroutine has an entry, but without this instruction.
+        has_handler = dis.opmap["PUSH_EXC_INFO"] in code.co_code[::2]
+        return has_handler and (bool(general) or not raised.isdisjoint(code.co_names))
     for node in reversed(nodes):
-        errors = raised | _ALL_ERRORS if direct else raised
-        if isinstance(node, ast.With) and _covers(node.body, frame):  # such as contextlib.suppress(ImportError)
-            if any(errors & _mentioned(item.context_expr, frame) for item in node.items):
+        errors = raised | general
+        if isinstance(node, ast.With | ast.AsyncWith) and _covers(node.body, frame):
+            if any(_suppresses(item.context_expr, errors, frame) for item in node.items):
                 return True
         elif isinstance(node, ast.Try | ast.TryStar) and _covers(node.body, frame):
             handlers = [h for h in node.handlers if errors & _mentioned(h.type or ast.Name("BaseException"), frame)]
@@ -98,12 +116,31 @@ def _catches(frame: FrameType, raised: set[str], direct: bool) -> bool:
     return False
 
 
+def _suppresses(manager: ast.expr, errors: set[str], frame: FrameType) -> bool:
+    """Reports whether a context manager may suppress one of the errors.
+
+    It may if it is given the error, if its code names the error, or if it directly surrounds the import.
+    """
+    names = _mentioned(manager, frame)
+    if runs_import(frame) and "catch_warnings" not in names:
+        return True
+    value = _value(manager.func if isinstance(manager, ast.Call) else manager, frame)
+    function = inspect.unwrap(value) if inspect.isfunction(value) else inspect.getattr_static(value, "__exit__", None)
+    return not errors.isdisjoint([*names, *(function.__code__.co_names if inspect.isfunction(function) else ())])
+
+
 def _gives_up(body: list[ast.stmt]) -> bool:
-    """Reports whether a handler always raises or exits."""
+    """Reports whether a handler always raises, or exits with a failure."""
     if any(isinstance(node, ast.Return | ast.Continue | ast.Break) for part in body for node in ast.walk(part)):
         return False
     last = body[-1]
-    return isinstance(last, ast.Raise) or ast.unparse(last).startswith(("sys.exit(", "exit("))
+    action = last.exc if isinstance(last, ast.Raise) else last.value if isinstance(last, ast.Expr) else None
+    function, arguments = (action.func, action.args) if isinstance(action, ast.Call) else (action, [])
+    if function is None or not ast.unparse(function).lower().endswith("exit"):
+        return isinstance(last, ast.Raise)
+    return any(
+        isinstance(status, ast.JoinedStr) or (isinstance(status, ast.Constant) and status.value) for status in arguments
+    )
 
 
 def _mentioned(expression: ast.expr, frame: FrameType) -> set[str]:

@@ -9,7 +9,7 @@ from importlib.machinery import ModuleSpec
 from types import FrameType, ModuleType
 from typing import TypeVar
 
-from mobula.ray import _hook, _missing
+from mobula.ray import _frameworks, _hook, _missing
 from mobula.ray._missing import caller, index, placeholder
 
 
@@ -66,6 +66,13 @@ def module(name: str, frame: FrameType) -> ModuleSpec | None:
     if current is not None and str(current.f_globals.get("__name__")).startswith("mobula.ray."):
         return None  # The drop-in looks for a module of its own.
     return None if caller.probes(frame, caller.IMPORT_ERRORS) else _spec(name)
+
+
+def prefers_fallback(name: str, frame: FrameType) -> bool:
+    """Reports whether a statement with a handler imports a partial substitute. ``frame`` has called the finder."""
+    while caller.is_importlib(frame) and frame.f_back is not None:
+        frame = frame.f_back
+    return name in _frameworks.PARTIAL and caller.runs_import(frame) and caller.probes(frame, caller.IMPORT_ERRORS)
 
 
 def _spec(name: str) -> ModuleSpec:

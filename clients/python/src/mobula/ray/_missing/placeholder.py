@@ -10,8 +10,11 @@ from typing import Any, NoReturn, Union
 from mobula.ray import _hook
 
 
-class MissingNameError(NotImplementedError):
-    """A program has used a name of Ray that Mobula lacks."""
+class MissingNameError(NotImplementedError, ModuleNotFoundError):
+    """A program has used a name of Ray that Mobula lacks.
+
+    It is also the error of a failed import, because a handler in another thread or process is unknown at the import.
+    """
 
 
 def explain(name: str) -> str:
