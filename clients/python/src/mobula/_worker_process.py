@@ -32,11 +32,10 @@ def set_up_imports() -> None:
     """
     import_path.apply()
     if os.environ.get("MOBULA_RAY", "") not in ("", "0"):  # the driver runs a program that was written for Ray
-        from mobula._runtime_env import supply
-        from mobula.ray import _hook
+        from mobula.ray import _hook, _subprocesses
 
         _hook.install()
-        supply.offer()
+        _subprocesses.offer()
     if "MOBULA_RUNTIME_ENV" in os.environ:
         from mobula._runtime_env.worker import extend_path
 

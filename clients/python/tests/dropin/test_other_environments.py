@@ -62,3 +62,30 @@ def test_the_children_of_a_driver_and_of_a_task_get_mobula(tmp_path: Path, way: 
 def test_a_child_follows_the_switch_unless_it_is_told_to_use_ray(tmp_path: Path, child_has_mobula: bool) -> None:
     program = "print(child(NAME), child(NAME, MOBULA_RAY='0'))"
     assert run_parent(tmp_path, "switch", program, child_has_mobula=child_has_mobula) == ["mobula.ray", "ray"]
+
+
+def test_a_program_and_its_children_see_their_own_pythonpath(tmp_path: Path) -> None:
+    (tmp_path / "source").mkdir()
+    (tmp_path / "source/own.py").touch()
+    program = """
+SHOW = "import os, ray; print(os.environ.get('PYTHONPATH'))"
+print(os.environ.get("PYTHONPATH"), flush=True)
+subprocess.run([sys.executable, "-c", SHOW], check=True)
+os.system(f"{python} -c '{NAME}'")
+os.environ.setdefault("PYTHONPATH", "source")
+subprocess.run([sys.executable, "-c", SHOW], check=True)
+subprocess.run([python, "-c", f"import own; {NAME}"], check=True)
+print(child(f"import own; {NAME}"))
+"""
+    assert run_parent(tmp_path, "switch", program) == ["None", "None", "mobula.ray", "source", *["mobula.ray"] * 2]
+
+
+def test_the_choice_can_be_made_while_a_test_mocks_popen() -> None:
+    program = """
+from unittest import mock
+from mobula.ray import _choice
+with mock.patch("subprocess.Popen"):
+    _choice.activate()
+"""
+    variables = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    subprocess.run([sys.executable, "-c", program], env=variables, check=True, timeout=60)

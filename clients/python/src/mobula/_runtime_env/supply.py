@@ -13,6 +13,9 @@ from collections.abc import Mapping
 VARIABLE = "MOBULA_SUPPLIED"
 """The variable with an entry NAME=DIRECTORY for each supplied module."""
 
+HIDDEN = "hidden"
+"""An entry of that variable. An interpreter that needs no supply then takes both variables out of ``os.environ``."""
+
 RESTORE_PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "_site", "restore_path.py")
 """A script that puts Mobula's entries back into PYTHONPATH, and then runs Python with its arguments."""
 
@@ -57,6 +60,13 @@ def withdraw(environment: Mapping[str, str]) -> dict[str, str]:
     """Returns an environment in which Mobula is not supplied."""
     left = {name: value for name, value in environment.items() if name not in (VARIABLE, "PYTHONPATH")}
     return left | ({"PYTHONPATH": path} if (path := _other_entries(environment)) else {})
+
+
+def is_in_path(environment: Mapping[str, str]) -> bool:
+    """Reports whether PYTHONPATH has an entry of Mobula's."""
+    return any(
+        entry.endswith((_SITE, _RAY)) for entry in os.fsdecode(environment.get("PYTHONPATH", "")).split(os.pathsep)
+    )
 
 
 def is_used() -> bool:

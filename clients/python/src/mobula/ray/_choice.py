@@ -13,10 +13,9 @@ import os
 import sys
 from types import ModuleType
 
-from mobula._runtime_env import supply
 from mobula._session.process import process
 from mobula._version import __version__
-from mobula.ray import _hook, _wheel
+from mobula.ray import _hook, _subprocesses, _wheel
 
 VARIABLE = "MOBULA_RAY_LIBRARIES"
 MODES = {"mobula": _hook.NATIVE, "ray": _hook.BRIDGE}
@@ -49,7 +48,7 @@ def use(libraries: str) -> None:
     if os.environ.get(VARIABLE):
         os.environ[VARIABLE] = libraries
     _hook.install()
-    supply.offer()  # A subprocess may use an environment that lacks Mobula.
+    _subprocesses.offer()
 
 
 def activate() -> ModuleType:

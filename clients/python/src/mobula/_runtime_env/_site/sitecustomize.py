@@ -59,6 +59,18 @@ def _follow_choice(homes: "dict[str, str]") -> None:
         sys.path.insert(0, homes["mobula"] + "/mobula/ray/_path")
 
 
+def _hide() -> None:
+    """Gives the program the variables that its parent had. Children that inherit the environment keep the supply."""
+    inherited = {name: os.environ.pop(name, "") for name in ("MOBULA_SUPPLIED", "PYTHONPATH")}
+    own = os.pathsep.join(
+        entry for entry in inherited["PYTHONPATH"].split(os.pathsep) if not entry.endswith("/mobula/_runtime_env/_site")
+    )
+    if own:
+        os.environ["PYTHONPATH"] = own
+    for name, value in inherited.items():
+        os.putenv(name, value)
+
+
 def _supply() -> None:
     words = os.environ.get("MOBULA_SUPPLIED", "").split(os.pathsep)
     homes = dict(word.split("=", 1) for word in words if "=" in word)
@@ -66,6 +78,8 @@ def _supply() -> None:
     if has_mobula and "mobula_ray" in homes:
         _follow_choice(homes)
     if "mobula" not in homes or (has_mobula and _has("cloudpickle") and _has("google")):
+        if "hidden" in words:
+            _hide()
         return
     if not has_mobula and _is_pip():  # pip would take Ray for installed, and leave out the packages of its extras.
         sys.path[:] = [entry for entry in sys.path if not entry.endswith("/mobula/ray/_path")]
