@@ -13,6 +13,7 @@ import numpy as np
 import pytest
 
 import mobula
+from mobula._session import private_arguments
 from mobula.util import collective
 
 pytestmark = pytest.mark.usefixtures("node")
@@ -39,15 +40,22 @@ class Rank:
         getattr(collective, operation)(*args, group_name=self.name, **options)
         return args[0]
 
-    def growth_by_fork(self) -> int:
-        def heap_bytes() -> int:
-            return int(re.findall(r"RssAnon:\s*(\d+)", Path("/proc/self/status").read_text())[0]) << 10
+    def heap_bytes(self) -> int:
+        return int(re.findall(r"RssAnon:\s*(\d+)", Path("/proc/self/status").read_text())[0]) << 10
 
-        before = heap_bytes()
+    def collect(self, value: Any) -> float:
+        vars(self).setdefault("collected", []).append(value)
+        return float(value[0].sum())
+
+    def forbid_mappings(self) -> None:
+        private_arguments._MAPPINGS_MAX = 0
+
+    def growth_by_fork(self) -> int:
+        before = self.heap_bytes()
         if (child := os.fork()) == 0:
             os._exit(int(self.kept.min() != 1))
         assert os.waitpid(child, 0)[1] == 0
-        return heap_bytes() - before
+        return self.heap_bytes() - before
 
     def reduce_frozen(self) -> None:
         collective.allreduce(np.frombuffer(bytes(32)), self.name)
@@ -75,6 +83,17 @@ def test_the_result_shows_in_the_views_of_the_argument_and_nowhere_else(ranks: l
 def test_a_fork_does_not_copy_the_arguments_that_a_rank_holds(ranks: list[Any]) -> None:
     mobula.get(ranks[0].keep.remote(mobula.put(np.ones(4 << 20))), timeout=60)
     assert mobula.get(ranks[0].growth_by_fork.remote(), timeout=60) < 8 << 20
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+@pytest.mark.parametrize(("can_map", "copied_mib"), [(True, 0), (False, 64)])
+def test_the_arguments_that_a_rank_keeps_stay_shared(ranks: list[Any], can_map: bool, copied_mib: int) -> None:
+    value = mobula.put((np.ones(1 << 20), mobula.put("a ref inside the value")))
+    if not can_map:
+        ranks[0].forbid_mappings.remote()
+    before = mobula.get(ranks[0].heap_bytes.remote(), timeout=60)
+    assert mobula.get([ranks[0].collect.remote(value) for _ in range(20)], timeout=60) == [1 << 20] * 20
+    assert mobula.get(ranks[0].heap_bytes.remote(), timeout=60) - before < (copied_mib + 16) << 20
 
 
 def test_every_operation_writes_into_its_arguments(ranks: list[Any]) -> None:

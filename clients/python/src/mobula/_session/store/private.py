@@ -36,9 +36,8 @@ class _Source:
 class _PrivateMapping(Mapping):
     """A copy-on-write mapping of one buffer."""
 
-    __slots__ = ("may_detach", "pin", "source")
+    __slots__ = ("pin", "source")
 
-    may_detach: bool
     pin: memoryview | None  # a view of the stored value, or None after the mapping was detached
     source: _Source
 
@@ -70,15 +69,9 @@ def map_buffer(segment: Mapping, bytes_max: int, buffer: memoryview) -> memoryvi
         if interrupts(e):
             raise
         return None
-    mapping.pin, mapping.source, mapping.may_detach = buffer, source, True
+    mapping.pin, mapping.source = buffer, source
     _mappings[mapping.address] = mapping
     return writable_view_of(mapping, padding, len(buffer), None)[0]
-
-
-def keep_attached(mapped: memoryview) -> None:
-    """Makes a result of `map_buffer` pin its value for as long as it exists, as a shared view does."""
-    address = address_of(mapped)
-    _mappings[address - address % mmap.PAGESIZE].may_detach = False
 
 
 def _source_of(segment: Mapping, bytes_max: int) -> _Source | None:
@@ -93,15 +86,11 @@ def _source_of(segment: Mapping, bytes_max: int) -> _Source | None:
 
 
 def detach_all() -> None:
-    """Makes the private mappings independent of the store, except for those of `keep_attached`.
-
-    Other threads may read and write them meanwhile.
-    """
+    """Makes all private mappings independent of the store. Other threads may read and write them meanwhile."""
     for ref in _mappings.valuerefs():
         mapping = ref()
         if (
             mapping is not None
-            and mapping.may_detach
             and mapping.pin is not None
             and libc.madvise(mapping.address, mapping.length, MADV_POPULATE_WRITE) == 0
         ):

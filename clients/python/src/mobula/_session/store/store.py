@@ -92,6 +92,8 @@ class Store:
             with session.lock:
                 self._arguments.setdefault(handle, []).append((oid, view))
         meta, buffers, refs = read_stored(memory)
+        if buffers:
+            memory.obj.segment = mapping  # type: ignore[attr-defined]  # for private_arguments.py
         # a private mapping would keep the objects and actors of the refs alive
         if buffers and not refs and not block.prefer_copy:
             memory.obj.map_private = partial(private.map_buffer, mapping, self._private_max)  # type: ignore[attr-defined]
