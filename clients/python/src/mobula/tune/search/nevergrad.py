@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import copy
+import threading
 from collections.abc import Sequence
+from concurrent.futures import Future
 from typing import Any
 
 from mobula._library_api.ray_options import refuse_attributes
@@ -49,16 +52,18 @@ def _is_sequential(optimizer: Any) -> bool:
     return any(each.no_parallelization for each in found.values())
 
 
-def _ask(optimizer: Any) -> Any:
-    try:
-        return optimizer.ask()
-    except TypeError as error:
-        if "Python scalars" in str(error):
-            error.add_note(
-                "The metamodels of Nevergrad 1.0.12 do not work with NumPy 2.4: "
-                "pip install 'numpy<2.4', or choose another optimizer, such as OnePlusOne"
-            )
-        raise
+def _ask_as_daemon(optimizer: Any) -> Any:
+    """Asks on a daemon thread. The thread that an optimizer may start is then one too, and lets the process exit."""
+    answer: Future[Any] = Future()
+
+    def ask() -> None:
+        try:
+            answer.set_result(optimizer.ask())
+        except BaseException as error:
+            answer.set_exception(error)
+
+    threading.Thread(target=ask, name="mobula-nevergrad", daemon=True).start()
+    return answer.result()
 
 
 @refuse_attributes("convert_search_space")
@@ -67,7 +72,8 @@ class NevergradSearch(FlatSearcher):
 
     Args:
         optimizer: a class such as ``nevergrad.optimizers.OnePlusOne``, a configured optimizer, or an instance that
-            already has its parametrization. The default is ``OnePlusOne``, which can run any number of trials at once.
+            already has its parametrization. The default is ``NGOpt``. If that fails, or cannot propose a
+            trial while another one runs, ``OnePlusOne`` continues from its best result.
         optimizer_kwargs: arguments of the optimizer's class. Its ``budget`` is by default ``num_samples``.
         space: instead of the experiment's space: Tune's domains, or a ``nevergrad.p.Dict``. For an instance whose
             parametrization is a vector, it is the list of the names of its elements.
@@ -75,6 +81,8 @@ class NevergradSearch(FlatSearcher):
         mode: "min" or "max".
         points_to_evaluate: configurations that are tried first.
     """
+
+    _is_replaceable = False  # A searcher that version 0.4.0 has stored lacks the attribute.
 
     def __init__(
         self,
@@ -95,7 +103,8 @@ class NevergradSearch(FlatSearcher):
             raise ValueError("a list of names needs an instance of an optimizer with one dimension for each name")
         own = space if isinstance(space, dict) else None
         super().__init__(own, metric, mode, points_to_evaluate, is_native=is_instance or self._native is not None)
-        self._create = None if is_instance else optimizer or nevergrad.optimizers.OnePlusOne
+        self._create = None if is_instance else optimizer or nevergrad.optimizers.NGOpt
+        self._is_replaceable = optimizer is None
         self._options = dict(optimizer_kwargs or {})
         self._nevergrad_opt: Any = optimizer if is_instance else None
         self._candidates: dict[str, Any] = {}
@@ -131,12 +140,13 @@ class NevergradSearch(FlatSearcher):
 
     def suggest(self, trial_id: str) -> Metrics | None:
         """Returns a given point or the optimizer's. A sequential optimizer first waits for the running trial."""
-        optimizer = self.optimizer
-        if self._candidates and _is_sequential(optimizer):
-            return None
+        if self._candidates and _is_sequential(self.optimizer):
+            if not self._is_replaceable:
+                return None
+            self._replace_optimizer()
         point = self._points.pop(0) if self._points else {}
         if point:
-            candidate = optimizer.parametrization.sample()
+            candidate = self.optimizer.parametrization.sample()
             values = self._named(candidate.value)
             values |= self._proposal(point, list(values))
             if self._names is not None:
@@ -144,9 +154,44 @@ class NevergradSearch(FlatSearcher):
             else:
                 candidate.value = values if isinstance(candidate.value, dict) else ((), values)
         else:
-            candidate = _ask(optimizer)
+            candidate = self._ask()
         self._candidates[trial_id] = candidate
         return self._config(self._named(candidate.value), point)
+
+    def _ask(self) -> Any:
+        try:
+            return _ask_as_daemon(self.optimizer)
+        except TypeError as error:
+            if "Python scalars" not in str(error):
+                raise
+            if not self._is_replaceable:
+                error.add_note(
+                    "The metamodels of Nevergrad 1.0.12 do not work with NumPy 2.4: "
+                    "pip install 'numpy<2.4', or choose another optimizer, such as OnePlusOne"
+                )
+                raise
+        self._replace_optimizer()
+        return self.optimizer.ask()
+
+    def _replace_optimizer(self) -> None:
+        """Continues with ``OnePlusOne``, which learns the best result so far and those of the running trials."""
+        old = self.optimizer
+        new = _nevergrad().optimizers.OnePlusOne(old.parametrization.copy(), **self._options)
+        child = new.parametrization.spawn_child
+        if old.num_tell:
+            best = old.current_bests["minimum"]
+            new.tell(child(best.parameter.value), best.get_estimation("minimum"))
+        self._candidates = {trial: child(candidate.value) for trial, candidate in self._candidates.items()}
+        self._nevergrad_opt, self._is_replaceable = new, False
+
+    def save(self, checkpoint_path: str) -> None:
+        """Writes the state. A sequential choice of the default cannot be pickled, so its successor is written."""
+        if self._is_replaceable and self._nevergrad_opt is not None and _is_sequential(self._nevergrad_opt):
+            successor = copy.copy(self)
+            successor._replace_optimizer()
+            successor.save(checkpoint_path)
+        else:
+            super().save(checkpoint_path)
 
     def on_trial_complete(self, trial_id: str, result: Metrics | None = None, error: bool = False) -> None:
         """Passes the result to the optimizer."""

@@ -8,6 +8,7 @@ import importlib.metadata
 import os
 import statistics
 import subprocess
+import threading
 
 import pytest
 from libraries.tune.starting_points import CASES, assert_checked, assert_misfit_is_reported, assert_whole, misfits
@@ -197,6 +198,33 @@ def test_the_default_of_nevergrad_runs_trials_at_once_and_can_be_saved(names, tm
     assert all(searcher.suggest(f"running {number}") for number in range(4))
     search(searcher, 96)
     searcher.save_to_dir(tmp_path)
+
+
+@inside
+@pytest.mark.parametrize("other", [tune.choice("abc"), tune.uniform(0, 1)])
+def test_the_default_of_nevergrad_is_ngopt_wherever_that_works(other):
+    searchers = [NevergradSearch(), NevergradSearch(importlib.import_module("nevergrad").optimizers.NGOpt)]
+    for searcher in searchers:
+        searcher.set_search_properties("loss", "min", {"x": tune.uniform(0, 1), "other": other}, num_samples=20)
+        searcher.optimizer.parametrization.random_state.seed(1)
+    assert search(searchers[0], 20) == search(searchers[1], 20)
+
+
+@inside
+def test_the_default_of_nevergrad_continues_from_its_best_result_if_ngopt_cannot(tmp_path):
+    searcher = NevergradSearch()
+    searcher.set_search_properties("loss", "min", dict.fromkeys("xy", tune.uniform(0, 1)), num_samples=100)
+    best = min(search(searcher, 20), key=lambda config: abs(config["x"] - 0.8))
+    assert all(thread.daemon for thread in threading.enumerate() if "nevergrad" in type(thread).__module__)
+    searcher.save_to_dir(tmp_path)
+    restored = NevergradSearch()
+    restored.restore_from_dir(tmp_path)
+    assert searcher.optimizer.name == "NGOpt"
+    assert searcher.suggest("first") and searcher.suggest("second")
+    for each in (searcher, restored):
+        assert each.optimizer.recommend().value == pytest.approx(best)
+    searcher.on_trial_complete("first", {"loss": -1})
+    assert searcher.optimizer.recommend().loss == -1
 
 
 @inside
