@@ -3,16 +3,22 @@
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
 PROGRAM = """
-import os, sys, threading, time
+import os, sys, threading
 import mobula
+from mobula._program import logs
 from mobula.cluster_utils import Cluster
 from mobula.util.multiprocessing import Pool
 
-folder = sys.argv[1]
+folder, tests = sys.argv[1:]
+sys.path.append(tests)
+from support.eventually import eventually
+
+logs._ERRORS_MAX = 1000  # The usual limit would hide some of the expected errors, and any that is shown twice.
 output = os.path.join(folder, "output")
 cluster = Cluster(initialize_head=True, head_node_args={"num_cpus": 2})
 cluster.add_node(num_cpus=2, resources={"far": 100})
@@ -20,15 +26,8 @@ mobula.init(address=cluster.address)
 FAR = {"resources": {"far": 1}}
 
 
-def until(condition):
-    end = time.monotonic() + 90
-    while not condition():
-        assert time.monotonic() < end
-        time.sleep(0.02)
-
-
 def shown(*names):
-    until(lambda: all(f"<{name}>" in open(output).read() for name in names))
+    eventually(lambda: all(f"<{name}>" in open(output).read() for name in names), f"the errors {names}", 90)
 
 
 def read(ref):
@@ -103,8 +102,7 @@ kept.append(mobula.get(run.options(**FAR).remote(lambda: Actor.remote("created b
 shown("constructor", "far constructor", "restart", "far restart", "created by a task", "held call", "dropped calls")
 shown("argument of a constructor")
 kept[0].run.remote()
-until(lambda: "code 71" in open(output).read())
-time.sleep(5)  # Only ten errors are shown within five seconds.
+eventually(lambda: "code 71" in open(output).read(), "the error of the crash", 90)
 
 fail.options(num_returns=2).remote("two results")
 argument = fail.remote("argument")
@@ -115,6 +113,7 @@ mobula.get(run.remote(lambda: fail.remote("in a task") and None))
 actor = Actor.remote()
 mobula.get(actor.run.remote(lambda: fail.remote("in an actor") and None))
 shown("two results", "argument", "stream", "in a task", "in an actor")
+read(kept[0].run.remote())  # So its earlier call has failed too, which must not repeat the constructor's error.
 mobula.shutdown()
 cluster.shutdown()
 """
@@ -125,7 +124,7 @@ cluster.shutdown()
 def test_each_unread_error_is_shown_once(tmp_path):
     (tmp_path / "program.py").write_text(PROGRAM)
     with (tmp_path / "output").open("w") as output:
-        command = [sys.executable, tmp_path / "program.py", tmp_path]
+        command = [sys.executable, tmp_path / "program.py", tmp_path, Path(__file__).parents[1]]
         done = subprocess.run(command, stdout=output, stderr=output, timeout=280, check=False)
     text = (tmp_path / "output").read_text()
     assert done.returncode == 0, text
