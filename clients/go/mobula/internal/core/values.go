@@ -263,6 +263,7 @@ func (rt *Runtime) waitError(ctx context.Context, o *session.Object, err error) 
 		what, ends = "the caller's deadline passed before the result came", ", and the task has the same deadline"
 	}
 	if o.TaskEnds() {
+		o.IgnoreError() // The caller learns here that the task fails, and the task may return its context's error.
 		v.Message, v.Execution = what+ends, mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 	} else {
 		v.Message = what + "; the task keeps running until the context with which it was submitted is done"

@@ -131,7 +131,6 @@ func (o *Object) Await(ctx context.Context, b Blocker) ([]byte, error) {
 	s := o.s
 	for o.state.Load() != stateHere {
 		s.mu.Lock()
-		o.interest = interestRead
 		if value := s.store.readLocked(o.id); value != nil {
 			s.mu.Unlock()
 			return value, nil
@@ -413,7 +412,7 @@ func (s *Session) resultLocked(payload []byte) error {
 	}
 	stored := s.storedLocked(o.id, r.GetValue())
 	if isError(r.GetValue()) {
-		s.unread.add(o.id, r.GetValue(), o.interest, o.released.Load())
+		s.unread.add(o.id, r.GetValue(), o.interestLocked(), o.released.Load())
 	}
 	s.completeLocked(o, r.GetValue(), stored)
 	s.arguments.finishedLocked(r.GetSequence())

@@ -42,6 +42,15 @@ func isError(value []byte) bool {
 	return len(value) > 1 && value[0] == formatTag && value[1] == byte(mobulav1.ValueFormat_VALUE_FORMAT_ERROR)
 }
 
+// interestLocked returns the interest in an outcome that has just arrived. A get counts only if it is still waiting,
+// and it is then sure to return the outcome.
+func (o *Object) interestLocked() interest {
+	if slices.ContainsFunc(o.waiters, func(w *waiter) bool { return w.here && w.need > 0 }) {
+		return interestRead
+	}
+	return o.interest
+}
+
 // MarkRead records that the program has seen the outcome of an object that is ready.
 func (o *Object) MarkRead() {
 	if o.state.Load() == stateHere && isError(o.value) {

@@ -1,9 +1,11 @@
 package session_test
 
 import (
+	"context"
 	"encoding/hex"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/nodetest"
@@ -11,6 +13,12 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/errorvalue"
 )
+
+// slowBlocker says when a get has begun to wait, and keeps it from returning until resume is closed.
+type slowBlocker struct{ blocked, resume chan struct{} }
+
+func (b slowBlocker) Block(*session.Awaited)   { close(b.blocked) }
+func (b slowBlocker) Unblock(*session.Awaited) { <-b.resume }
 
 func TestOnlyErrorsThatNobodyReadsAreReported(t *testing.T) {
 	t.Parallel()
@@ -64,6 +72,28 @@ func TestOnlyErrorsThatNobodyReadsAreReported(t *testing.T) {
 		Kind: mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED, Reason: mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED,
 	}, release)
 
+	giveUp := func(o *session.Object) {
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		if _, err := o.Await(ended, nil); err == nil {
+			t.Fatal("a get with a cancelled context has succeeded")
+		}
+	}
+	call(failed("passed on and given up"), func(o *session.Object) { o.IgnoreError(); giveUp(o) }).Release()
+	resume := make(chan struct{})
+	var reader sync.WaitGroup
+	call(failed("read by a second get"), func(o *session.Object) {
+		b := slowBlocker{blocked: make(chan struct{}), resume: resume}
+		reader.Go(func() { _, _ = o.Await(ctx, b) })
+		<-b.blocked
+		giveUp(o)
+		o.Release()
+	})
+	close(resume)
+	reader.Wait()
+
+	call(failed("given up"), giveUp).Release()
+	expect("given up")
 	call(failed("released before"), release)
 	expect("released before")
 	call(failed("released before"), release) // It is the same failure.
