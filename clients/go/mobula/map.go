@@ -37,7 +37,7 @@ func Map[In, Out any](ctx context.Context, inputs iter.Seq[In], limit int, call 
 		panic(fmt.Sprintf("mobula: the limit of Map is %d, and must be at least 1", limit))
 	}
 	return func(yield func(Result[In, Out]) bool) {
-		r := mapRun[In, Out]{mapConfig: newMapConfig(false, options), yield: yield}
+		r := mapRun[In, Out]{mapConfig: newMapConfig(ctx, false, options), yield: yield}
 		defer r.cancel()
 		for input := range inputs {
 			if err := ctx.Err(); err != nil {
@@ -120,10 +120,10 @@ func (r *mapRun[In, Out]) deliver(ctx context.Context, i int) bool {
 func (r *mapRun[In, Out]) cancel() {
 	for _, ref := range r.refs {
 		if !ref.Ready() {
-			_ = Cancel(ref) // It fails only if the ref is empty, or if the session has closed.
+			r.giveUp(ref)
 		} else if o := ref.state.Object; o != nil {
 			o.IgnoreError()
 		}
 	}
-	r.chains.Cancel()
+	r.giveUpChains()
 }

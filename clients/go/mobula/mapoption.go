@@ -1,9 +1,11 @@
 package mobula
 
 import (
+	"context"
 	"errors"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
 
@@ -29,11 +31,12 @@ type mapConfig struct {
 	ordered bool
 	chains  *core.CallChains // nil without CancelChains
 	options []Option         // the options of the calls
+	loss    *session.Loss    // of the attempt that runs the loop
 }
 
 // newMapConfig separates the options of a loop from those of its calls.
-func newMapConfig(ordered bool, options []Option) mapConfig {
-	c := mapConfig{ordered: ordered}
+func newMapConfig(ctx context.Context, ordered bool, options []Option) mapConfig {
+	c := mapConfig{ordered: ordered, loss: core.LossOf(ctx)}
 	for _, o := range options {
 		if o.Apply != nil {
 			if own, ok := errors.AsType[*mapOptionError](o.Apply(new(mobulav1.Options))); ok {
@@ -44,6 +47,22 @@ func newMapConfig(ordered bool, options []Option) mapConfig {
 		c.options = append(c.options, o)
 	}
 	return c
+}
+
+// giveUp cancels a call that the loop has left, unless the attempt that runs the loop has lost.
+func (c *mapConfig) giveUp(ref AnyRef) {
+	if !c.loss.Happened() {
+		_ = Cancel(ref) // It fails only if the call was never sent, or if the session has closed.
+	} else if o, _ := ref.ref(); o != nil {
+		o.IgnoreError()
+	}
+}
+
+// giveUpChains is giveUp for the other calls of the unfinished chains.
+func (c *mapConfig) giveUpChains() {
+	if !c.loss.Happened() {
+		c.chains.Cancel()
+	}
 }
 
 // mapOption returns an option of a loop. Applying it to a call fails, and newMapConfig recognizes it by that error.

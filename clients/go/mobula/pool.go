@@ -49,7 +49,7 @@ func (p *Pool[In, Out]) Map(ctx context.Context, inputs iter.Seq[In]) iter.Seq2[
 			yield(zero, public(errors.New("the pool has no actors")))
 			return
 		}
-		r := poolRun[Out]{mapConfig: newMapConfig(true, p.options), yield: yield}
+		r := poolRun[Out]{mapConfig: newMapConfig(ctx, true, p.options), yield: yield}
 		defer r.cancel()
 		for actor := range p.size {
 			r.idle = append(r.idle, actor)
@@ -133,9 +133,9 @@ func (r *poolRun[Out]) advance(ctx context.Context) bool {
 // cancel cancels the unfinished calls.
 func (r *poolRun[Out]) cancel() {
 	for _, c := range r.running {
-		_ = Cancel(c.ref) // It fails only if the call was never sent, or if the session has closed.
+		r.giveUp(c.ref)
 	}
-	r.chains.Cancel()
+	r.giveUpChains()
 }
 
 // finishOne waits for one of the running calls, and reads its result.

@@ -63,6 +63,29 @@ func CollectRemote(ctx context.Context, opts ...mobula.Option) mobula.Ref[struct
 	return stub.Submit0(call)
 }
 
+// CompeteRemote submits Compete as a task and returns at once.
+//
+// Compete passes the gate as "attempt", and returns if the answer is "win". Otherwise it calls the witness in the given
+// way, and waits until it is cancelled. It then passes the gate as "stopped", if it could submit nothing more. With an
+// empty way, it returns at once.
+func CompeteRemote(ctx context.Context, w WitnessHandle, address, way string, opts ...mobula.Option) mobula.Ref[string] {
+	call := stub.NewCall(ctx, mobulaFuncs.Compete, 3, opts)
+	stub.Arg(call, w)
+	stub.Arg(call, address)
+	stub.Arg(call, way)
+	return stub.Submit1[string](call)
+}
+
+// CompeteRefs is CompeteRemote with refs for arguments: the task starts when all of them are ready.
+// mobula.Val turns a plain value into a ref.
+func CompeteRefs(ctx context.Context, w mobula.Ref[WitnessHandle], address, way mobula.Ref[string], opts ...mobula.Option) mobula.Ref[string] {
+	call := stub.NewCall(ctx, mobulaFuncs.Compete, 3, opts)
+	stub.ArgRef(call, w)
+	stub.ArgRef(call, address)
+	stub.ArgRef(call, way)
+	return stub.Submit1[string](call)
+}
+
 // CountRemote submits Count as a task and returns at once.
 //
 // Count counts from 1 to n.
@@ -1449,6 +1472,94 @@ func (h SoloHandle) PatternRefs(ctx context.Context, n mobula.Ref[int], seed mob
 	return stub.Submit1[[]byte](call)
 }
 
+// WitnessHandle refers to an actor of type Witness, which lives in a process of the cluster.
+//
+// Witness records whether its calls are cancelled.
+type WitnessHandle struct{ mobula.Handle }
+
+// NewWitnessRemote creates an actor with NewWitness and returns its handle at once.
+//
+// NewWitness returns a Witness whose calls wait at the gate with that address.
+func NewWitnessRemote(ctx context.Context, address string, opts ...mobula.Option) WitnessHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewWitness, 1, opts)
+	stub.Arg(call, address)
+	return WitnessHandle{Handle: stub.SubmitActor(call)}
+}
+
+// NewWitnessRefs is NewWitnessRemote with refs for arguments: the actor is created when all of them are
+// ready. mobula.Val turns a plain value into a ref.
+func NewWitnessRefs(ctx context.Context, address mobula.Ref[string], opts ...mobula.Option) WitnessHandle {
+	call := stub.NewCall(ctx, mobulaFuncs.NewWitness, 1, opts)
+	stub.ArgRef(call, address)
+	return WitnessHandle{Handle: stub.SubmitActor(call)}
+}
+
+// GetWitness returns the handle of the live Witness actor with the given name.
+func GetWitness(ctx context.Context, name string, opts ...mobula.Option) (WitnessHandle, error) {
+	handle, err := stub.GetActor(ctx, mobulaFuncs.Witness, name, opts)
+	return WitnessHandle{Handle: handle}, err
+}
+
+// KeepRemote calls Keep on the actor and returns at once.
+//
+// Keep holds refs.
+func (h WitnessHandle) KeepRemote(ctx context.Context, refs []mobula.Ref[Where], opts ...mobula.Option) mobula.Ref[struct{}] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Witness_Keep, 1, opts)
+	stub.Arg(call, refs)
+	return stub.Submit0(call)
+}
+
+// KeepRefs is KeepRemote with refs for arguments: the call runs when all of them are ready. mobula.Val turns
+// a plain value into a ref.
+func (h WitnessHandle) KeepRefs(ctx context.Context, refs mobula.Ref[[]mobula.Ref[Where]], opts ...mobula.Option) mobula.Ref[struct{}] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Witness_Keep, 1, opts)
+	stub.ArgRef(call, refs)
+	return stub.Submit0(call)
+}
+
+// ReportRemote calls Report on the actor and returns at once.
+//
+// Report returns the names of the calls that were not cancelled, and the refs that the actor holds.
+func (h WitnessHandle) ReportRemote(ctx context.Context, opts ...mobula.Option) (mobula.Ref[[]string], mobula.Ref[[]mobula.Ref[Where]]) {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Witness_Report, 0, opts)
+	refs := stub.SubmitN(call)
+	return stub.At[[]string](refs, 0), stub.At[[]mobula.Ref[Where]](refs, 1)
+}
+
+// StepRemote calls Step on the actor and returns at once.
+//
+// Step passes the gate, and records the name if it was not cancelled.
+func (h WitnessHandle) StepRemote(ctx context.Context, name string, opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Witness_Step, 1, opts)
+	stub.Arg(call, name)
+	return stub.Submit1[int](call)
+}
+
+// StepRefs is StepRemote with refs for arguments: the call runs when all of them are ready. mobula.Val turns
+// a plain value into a ref.
+func (h WitnessHandle) StepRefs(ctx context.Context, name mobula.Ref[string], opts ...mobula.Option) mobula.Ref[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Witness_Step, 1, opts)
+	stub.ArgRef(call, name)
+	return stub.Submit1[int](call)
+}
+
+// StepsRemote calls Steps on the actor and returns at once.
+//
+// Steps is Step as a stream.
+func (h WitnessHandle) StepsRemote(ctx context.Context, name string, opts ...mobula.Option) mobula.Stream[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Witness_Steps, 1, opts)
+	stub.Arg(call, name)
+	return stub.SubmitStream[int](call)
+}
+
+// StepsRefs is StepsRemote with refs for arguments: the call runs when all of them are ready. mobula.Val
+// turns a plain value into a ref.
+func (h WitnessHandle) StepsRefs(ctx context.Context, name mobula.Ref[string], opts ...mobula.Option) mobula.Stream[int] {
+	call := stub.NewMethodCall(ctx, h.Handle, mobulaFuncs.Witness_Steps, 1, opts)
+	stub.ArgRef(call, name)
+	return stub.SubmitStream[int](call)
+}
+
 // mobulaFuncs holds the registered functions and actors of this package.
 var mobulaFuncs struct {
 	Cellar                *stub.Class
@@ -1458,9 +1569,11 @@ var mobulaFuncs struct {
 	Reel                  *stub.Class
 	Shelf                 *stub.Class
 	Solo                  *stub.Class
+	Witness               *stub.Class
 	Add                   *stub.Func
 	Blocks                *stub.Func
 	Collect               *stub.Func
+	Compete               *stub.Func
 	Count                 *stub.Func
 	CountTo               *stub.Func
 	Crash                 *stub.Func
@@ -1547,6 +1660,11 @@ var mobulaFuncs struct {
 	NewSolo               *stub.Func
 	Solo_Next             *stub.Func
 	Solo_Pattern          *stub.Func
+	NewWitness            *stub.Func
+	Witness_Keep          *stub.Func
+	Witness_Report        *stub.Func
+	Witness_Step          *stub.Func
+	Witness_Steps         *stub.Func
 }
 
 // init registers the package's functions. They are not registered where mobulaFuncs is declared, because a
@@ -1574,6 +1692,9 @@ func init() {
 	mobulaFuncs.Solo = stub.Actor(stub.ActorInfo{
 		Name:    "github.com/mobula-dev/mobula/tests/integration/work.Solo",
 		Options: []mobula.Option{mobula.IsolateProcess()},
+	})
+	mobulaFuncs.Witness = stub.Actor(stub.ActorInfo{
+		Name: "github.com/mobula-dev/mobula/tests/integration/work.Witness",
 	})
 	mobulaFuncs.Add = stub.Function(stub.FuncInfo{
 		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Add",
@@ -1616,6 +1737,28 @@ func init() {
 				return err
 			}
 			Collect()
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Compete = stub.Function(stub.FuncInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Compete",
+		Fingerprint: 0xbffa3189f5b96594,
+		Params:      []string{"w", "address", "way"},
+		Returns:     1,
+		Options:     []mobula.Option{mobula.SpeculativeAttempts(1)},
+		Types:       []reflect.Type{reflect.TypeFor[func(WitnessHandle, string, string) string]()},
+		Handler: func(ctx context.Context, in *stub.Args, out *stub.Results) error {
+			w := stub.Next[WitnessHandle](in)
+			address := stub.Next[string](in)
+			way := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := Compete(ctx, w, address, way)
+			if err != nil {
+				return out.Fail(err)
+			}
+			stub.Set(out, result)
 			return out.Err()
 		},
 	})
@@ -3017,6 +3160,82 @@ func init() {
 			return out.Err()
 		},
 	})
+	mobulaFuncs.NewWitness = stub.Constructor(mobulaFuncs.Witness, stub.ConstructorInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.NewWitness",
+		Fingerprint: 0x269ff19d6de5c0ef,
+		Params:      []string{"address"},
+		Types:       []reflect.Type{reflect.TypeFor[func(string)]()},
+		Handler: func(ctx context.Context, in *stub.Args) (any, error) {
+			address := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return nil, err
+			}
+			return NewWitness(address), nil
+		},
+	})
+	mobulaFuncs.Witness_Keep = stub.Method(mobulaFuncs.Witness, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Witness.Keep",
+		Fingerprint: 0xb3288cff01e080e6,
+		Params:      []string{"refs"},
+		Types:       []reflect.Type{reflect.TypeFor[func([]mobula.Ref[Where])]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			refs := stub.Next[[]mobula.Ref[Where]](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			actor.(*Witness).Keep(refs)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Witness_Report = stub.Method(mobulaFuncs.Witness, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Witness.Report",
+		Fingerprint: 0x13124b11b609edaf,
+		Returns:     2,
+		Types:       []reflect.Type{reflect.TypeFor[func() ([]string, []mobula.Ref[Where])]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result1, result2 := actor.(*Witness).Report()
+			stub.Set(out, result1)
+			stub.Set(out, result2)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Witness_Step = stub.Method(mobulaFuncs.Witness, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Witness.Step",
+		Fingerprint: 0xab6d2d9997cacf48,
+		Params:      []string{"name"},
+		Returns:     1,
+		Types:       []reflect.Type{reflect.TypeFor[func(string) int]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			name := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			result, err := actor.(*Witness).Step(ctx, name)
+			if err != nil {
+				return out.Fail(err)
+			}
+			stub.Set(out, result)
+			return out.Err()
+		},
+	})
+	mobulaFuncs.Witness_Steps = stub.Method(mobulaFuncs.Witness, stub.MethodInfo{
+		Name:        "github.com/mobula-dev/mobula/tests/integration/work.Witness.Steps",
+		Fingerprint: 0xc0428130e5c5e8f8,
+		Params:      []string{"name"},
+		Returns:     1,
+		Stream:      true,
+		Types:       []reflect.Type{reflect.TypeFor[func(string) int]()},
+		Handler: func(ctx context.Context, actor any, in *stub.Args, out *stub.Results) error {
+			name := stub.Next[string](in)
+			if err := in.Err(); err != nil {
+				return err
+			}
+			return stub.YieldUntil(out, actor.(*Witness).Steps(ctx, name))
+		},
+	})
 }
 
 // The code below does not compile if the source has changed. To update this file, run go generate.
@@ -3027,6 +3246,8 @@ func _() {
 	var _ BlocksHasChanged_RunGoGenerate = Blocks
 	type CollectHasChanged_RunGoGenerate func()
 	var _ CollectHasChanged_RunGoGenerate = Collect
+	type CompeteHasChanged_RunGoGenerate func(context.Context, WitnessHandle, string, string) (string, error)
+	var _ CompeteHasChanged_RunGoGenerate = Compete
 	type CountHasChanged_RunGoGenerate func(int) iter.Seq[int]
 	var _ CountHasChanged_RunGoGenerate = Count
 	type CountToHasChanged_RunGoGenerate func(int) iter.Seq2[int, error]
@@ -3197,6 +3418,16 @@ func _() {
 	var _ SoloNextHasChanged_RunGoGenerate = (*Solo).Next
 	type SoloPatternHasChanged_RunGoGenerate func(*Solo, int, uint64) []byte
 	var _ SoloPatternHasChanged_RunGoGenerate = (*Solo).Pattern
+	type NewWitnessHasChanged_RunGoGenerate func(string) *Witness
+	var _ NewWitnessHasChanged_RunGoGenerate = NewWitness
+	type WitnessKeepHasChanged_RunGoGenerate func(*Witness, []mobula.Ref[Where])
+	var _ WitnessKeepHasChanged_RunGoGenerate = (*Witness).Keep
+	type WitnessReportHasChanged_RunGoGenerate func(*Witness) ([]string, []mobula.Ref[Where])
+	var _ WitnessReportHasChanged_RunGoGenerate = (*Witness).Report
+	type WitnessStepHasChanged_RunGoGenerate func(*Witness, context.Context, string) (int, error)
+	var _ WitnessStepHasChanged_RunGoGenerate = (*Witness).Step
+	type WitnessStepsHasChanged_RunGoGenerate func(*Witness, context.Context, string) iter.Seq2[int, error]
+	var _ WitnessStepsHasChanged_RunGoGenerate = (*Witness).Steps
 }
 
 func _() {
@@ -3256,6 +3487,7 @@ func init() {
 {"name":"Add","id":"github.com/mobula-dev/mobula/tests/integration/work.Add","doc":"Add adds.","parameters":[{"name":"a","type":{"kind":"KIND_INT","bits":64}},{"name":"b","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}]},
 {"name":"Blocks","id":"github.com/mobula-dev/mobula/tests/integration/work.Blocks","doc":"Blocks gives n blocks of so many bytes.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}},{"name":"size","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}],"stream":true},
 {"name":"Collect","id":"github.com/mobula-dev/mobula/tests/integration/work.Collect","doc":"Collect runs the garbage collector of its process: that gives up handles that nobody has any more."},
+{"name":"Compete","id":"github.com/mobula-dev/mobula/tests/integration/work.Compete","doc":"Compete passes the gate as \"attempt\", and returns if the answer is \"win\". Otherwise it calls the witness in the given\nway, and waits until it is cancelled. It then passes the gate as \"stopped\", if it could submit nothing more. With an\nempty way, it returns at once.","parameters":[{"name":"w","type":{"kind":"KIND_HANDLE","id":"github.com/mobula-dev/mobula/tests/integration/work.Witness"}},{"name":"address","type":{"kind":"KIND_STRING"}},{"name":"way","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_STRING"}}],"options":{"speculative_attempts":"1"},"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Count","id":"github.com/mobula-dev/mobula/tests/integration/work.Count","doc":"Count counts from 1 to n.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true},
 {"name":"CountTo","id":"github.com/mobula-dev/mobula/tests/integration/work.CountTo","doc":"CountTo counts to n and fails then with ErrEmpty.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true,"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
 {"name":"Crash","id":"github.com/mobula-dev/mobula/tests/integration/work.Crash","doc":"Crash passes a gate and then ends its process, unless the gate answers \"live\".","parameters":[{"name":"address","type":{"kind":"KIND_STRING"}},{"name":"name","type":{"kind":"KIND_STRING"}},{"name":"how","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
@@ -3348,7 +3580,13 @@ func init() {
 {"name":"Solo","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo","doc":"Solo is an actor that may have only one incarnation at a time. Its process holds the lock of a file while it runs.","constructors":[
 {"name":"NewSolo","id":"github.com/mobula-dev/mobula/tests/integration/work.NewSolo","doc":"NewSolo takes the lock and adds a line about this incarnation to the file. If another incarnation holds the lock, it\nrecords that in a second file.","parameters":[{"name":"path","type":{"kind":"KIND_STRING"}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]}],"methods":[
 {"name":"Next","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo.Next","doc":"Next counts the calls of this incarnation.","results":[{"type":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Turn"}}]},
-{"name":"Pattern","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo.Pattern","doc":"Pattern returns a Pattern.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}},{"name":"seed","type":{"kind":"KIND_UINT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}]}],"options":{"isolation":"process"}}],"definitions":[
+{"name":"Pattern","id":"github.com/mobula-dev/mobula/tests/integration/work.Solo.Pattern","doc":"Pattern returns a Pattern.","parameters":[{"name":"n","type":{"kind":"KIND_INT","bits":64}},{"name":"seed","type":{"kind":"KIND_UINT","bits":64}}],"results":[{"type":{"kind":"KIND_BYTES"}}]}],"options":{"isolation":"process"}},
+{"name":"Witness","id":"github.com/mobula-dev/mobula/tests/integration/work.Witness","doc":"Witness records whether its calls are cancelled.","constructors":[
+{"name":"NewWitness","id":"github.com/mobula-dev/mobula/tests/integration/work.NewWitness","doc":"NewWitness returns a Witness whose calls wait at the gate with that address.","parameters":[{"name":"address","type":{"kind":"KIND_STRING"}}]}],"methods":[
+{"name":"Keep","id":"github.com/mobula-dev/mobula/tests/integration/work.Witness.Keep","doc":"Keep holds refs.","parameters":[{"name":"refs","type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Where"}}}}]},
+{"name":"Report","id":"github.com/mobula-dev/mobula/tests/integration/work.Witness.Report","doc":"Report returns the names of the calls that were not cancelled, and the refs that the actor holds.","results":[{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_STRING"}}},{"type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Where"}}}}]},
+{"name":"Step","id":"github.com/mobula-dev/mobula/tests/integration/work.Witness.Step","doc":"Step passes the gate, and records the name if it was not cancelled.","parameters":[{"name":"name","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]},
+{"name":"Steps","id":"github.com/mobula-dev/mobula/tests/integration/work.Witness.Steps","doc":"Steps is Step as a stream.","parameters":[{"name":"name","type":{"kind":"KIND_STRING"}}],"results":[{"type":{"kind":"KIND_INT","bits":64}}],"stream":true,"errors":["github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","github.com/mobula-dev/mobula/tests/integration/work.TooSmallError"]}]}],"definitions":[
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.Box","name":"Box","doc":"Box holds refs in all kinds of places.","form":"FORM_STRUCTURE","fields":[{"name":"One","type":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}},{"name":"Many","type":{"kind":"KIND_LIST","element":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}},{"name":"By","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_REF","element":{"kind":"KIND_INT","bits":64}}}},{"name":"Deep","type":{"kind":"KIND_OPTIONAL","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Box"}}}]},
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.Crate","name":"Crate","doc":"Crate is a value with arrays at many places.","form":"FORM_STRUCTURE","fields":[{"name":"Column","type":{"kind":"KIND_TENSOR","element":{"kind":"KIND_FLOAT","bits":64},"rank":1}},{"name":"Named","type":{"kind":"KIND_MAP","key":{"kind":"KIND_STRING"},"element":{"kind":"KIND_TENSOR","element":{"kind":"KIND_INT","bits":32},"rank":1}}},{"name":"Inner","type":{"kind":"KIND_OPTIONAL","element":{"kind":"KIND_DECLARED","id":"github.com/mobula-dev/mobula/tests/integration/work.Crate"}}},{"name":"Loose","type":{"kind":"KIND_ANY"}},{"name":"Raw","type":{"kind":"KIND_BYTES"}},{"name":"Text","type":{"kind":"KIND_STRING"}}]},
 {"id":"github.com/mobula-dev/mobula/tests/integration/work.ErrEmpty","name":"ErrEmpty","doc":"ErrEmpty is a sentinel that crosses processes.","form":"FORM_ERROR","error":"work.ErrEmpty"},

@@ -24,6 +24,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/mobula-dev/mobula/clients/go/mobula"
+	"github.com/mobula-dev/mobula/clients/go/mobula/internal/core"
 )
 
 // Objective runs one trial with a configuration C, and yields its results R. An error must be the last item. The trial
@@ -36,9 +37,10 @@ func Once[C, R any](
 ) Objective[C, R] {
 	return func(ctx context.Context, config C) iter.Seq2[R, error] {
 		return func(yield func(R, error) bool) {
+			loss := core.LossOf(ctx)
 			ref := remote(ctx, config, options...)
 			result, err := ref.Get(ctx)
-			if err != nil && ctx.Err() != nil {
+			if err != nil && ctx.Err() != nil && !loss.Happened() {
 				err = errors.Join(err, mobula.Cancel(ref))
 			}
 			yield(result, err)

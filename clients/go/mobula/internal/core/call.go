@@ -263,6 +263,7 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 		sub.TaskID = c.rt.Session.NextID()
 	} else {
 		sub.Parent = c.task.Handle
+		sub.Loss = c.task.Loss.ForNewWork() // before the check of the context, which a loss may end at any time
 		// Each attempt gets its own actors, method calls and streams.
 		if c.task.MayRunAgain && c.f.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && !c.f.Stream {
 			sub.TaskID = c.task.child(c.f, args, c.refs)
@@ -306,7 +307,7 @@ func (c *Call) submit() ([]session.Object, *session.Stream, error) {
 		first.IgnoreError() // The node reports a failed constructor.
 	}
 	if err == nil && c.ctx.Done() != nil {
-		c.rt.watch.add(c.ctx, first, sub.Sequence)
+		c.rt.watch.add(c.ctx, first, sub.Sequence, sub.Loss)
 	}
 	if chain := chainOf(c.ctx); chain != nil && err == nil && c.f.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
 		chain.add(c.rt.Session, &sub, neededTasks(c.refs, encoded.Refs))

@@ -136,6 +136,14 @@ func From(ctx context.Context) (*Runtime, *Task) {
 	return Default().latest(), nil
 }
 
+// LossOf returns the loss that spares the work which begins now with ctx. It is nil outside a task.
+func LossOf(ctx context.Context) *session.Loss {
+	if s, ok := ctx.Value(contextKey{}).(*scope); ok && s.task != nil {
+		return s.task.Loss.ForNewWork()
+	}
+	return nil
+}
+
 // Task is a task or a method call that runs in this process.
 type Task struct {
 	ID          id.Task
@@ -150,6 +158,8 @@ type Task struct {
 	MayRunAgain bool
 	// Blocker releases the task's CPU while the task is blocked.
 	Blocker session.Blocker
+	// Loss says whether another attempt of the task has won.
+	Loss session.Loss
 
 	scope scope
 	exit  atomic.Bool // the actor exits after this call

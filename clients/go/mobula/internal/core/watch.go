@@ -24,12 +24,13 @@ type watch struct {
 	ended   *atomic.Bool // shared with the results, which must not keep the context alive
 	prune   int          // length at which finished tasks are dropped
 	stop    func() bool
+	loss    *session.Loss // of the attempt that the context belongs to
 }
 
 const pruneFirst = 64
 
 // add watches ctx for the task that makes o, whose submission has that sequence number.
-func (w *watches) add(ctx context.Context, o *session.Object, sequence uint64) {
+func (w *watches) add(ctx context.Context, o *session.Object, sequence uint64, loss *session.Loss) {
 	done := ctx.Done()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -38,7 +39,7 @@ func (w *watches) add(ctx context.Context, o *session.Object, sequence uint64) {
 	}
 	x := w.all[done]
 	if x == nil {
-		x = &watch{session: o.Session(), ended: new(atomic.Bool), prune: pruneFirst}
+		x = &watch{session: o.Session(), ended: new(atomic.Bool), prune: pruneFirst, loss: loss}
 		x.stop = context.AfterFunc(ctx, func() { w.fire(ctx) })
 		w.all[done] = x
 	}
@@ -66,14 +67,15 @@ func (x *watch) drop() {
 	x.prune = max(pruneFirst, 2*len(x.tasks))
 }
 
-// fire cancels what still runs, unless the context ended because the task that it belonged to has returned. A wait that
-// ended with the context calls it too, to know what becomes of the task: whoever is first does the work.
+// fire cancels what still runs, unless the task that the context belongs to has returned or has lost. The cause does
+// not show a loss, because the task may cancel a context of its own on its way out. A wait that ended with the context
+// calls fire too, to know what becomes of the task: whoever is first does the work.
 func (w *watches) fire(ctx context.Context) {
 	why := cause.Of(ctx)
 	w.mu.Lock()
 	x := w.all[ctx.Done()]
 	delete(w.all, ctx.Done())
-	if x == nil || errors.Is(why, ErrReturned) {
+	if x == nil || errors.Is(why, ErrReturned) || x.loss.Happened() {
 		w.mu.Unlock()
 		return
 	}

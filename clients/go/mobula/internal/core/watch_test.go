@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 	"weak"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/nodetest"
 	"github.com/mobula-dev/mobula/clients/go/mobula/internal/session"
+	"github.com/mobula-dev/mobula/internal/errorvalue"
 	"github.com/mobula-dev/mobula/internal/id"
 )
 
@@ -215,12 +217,64 @@ func TestACallWithAContextThatHasEndedIsNotSubmitted(t *testing.T) {
 func TestAContextDoesNotKeepAClosedRuntimeInMemory(t *testing.T) {
 	closed := func() weak.Pointer[Runtime] {
 		rt := new(Runtime)
-		rt.watch.add(t.Context(), new(session.Object), 1)
+		rt.watch.add(t.Context(), new(session.Object), 1, nil)
 		Leave(rt)
 		return weak.Make(rt)
 	}()
 	runtime.GC()
 	if closed.Value() != nil {
 		t.Error("the runtime was not collected")
+	}
+}
+
+func TestALossSparesOnlyTheCallsThatWereMadeBeforeIt(t *testing.T) {
+	t.Parallel()
+	n, rt := runtimeOn(t)
+	task := new(Task)
+	ctx := WithTask(context.WithoutCancel(t.Context()), rt, task)
+	early, cancelEarly := context.WithCancel(ctx)
+	spared := begin(early, t)
+	task.Loss.Record(cancelEarly)
+	rt.watch.fire(early) // The watch does this too, but on another goroutine.
+	late, cancelLate := context.WithCancel(ctx)
+	o := begin(late, t)
+	cancelLate()
+	if got := cancelled(t, n); got != o.ID() || spared.TaskEnds() {
+		t.Errorf("cancelled %v, want %v alone", got, o.ID())
+	}
+}
+
+func TestAGetThatTimesOutTakesOnlyTheErrorOfATaskWithTheSameDeadline(t *testing.T) {
+	t.Parallel()
+	n, nc := nodetest.New(t)
+	var warnings []string // Close waits for the last one.
+	s, err := session.Open(nodetest.Context(t), nc, session.Config{
+		Hello: new(mobulav1.Hello), Unhandled: func(lines []string) { warnings = append(warnings, lines...) },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rt := &Runtime{Session: s}
+	ctx, done := WithRuntime(nodetest.Context(t), rt), make(chan struct{})
+	timed := expiring{context.WithoutCancel(ctx), done}
+	objects := []*session.Object{begin(timed, t), begin(ctx, t)}
+	close(done)
+	for i, message := range []string{"same deadline", "no deadline"} {
+		if _, err := Get[int](timed, rt, objects[i]); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		e := &mobulav1.ErrorValue{Kind: mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED, Message: message}
+		n.Send(mobulav1.FrameKind_FRAME_KIND_RESULT,
+			&mobulav1.Result{Sequence: uint64(i + 1), Value: errorvalue.Encode(e)})
+	}
+	if _, err := s.Wait(ctx, objects, 2, nil); err != nil {
+		t.Fatal(err)
+	}
+	n.Hangup()
+	if err := s.Close(ctx, ""); err != nil {
+		t.Fatal(err)
+	}
+	if len(warnings) != 1 || !strings.HasSuffix(warnings[0], "no deadline") {
+		t.Errorf("the warnings are %q, want one of the task without a deadline", warnings)
 	}
 }

@@ -13,7 +13,11 @@ const nobodyReads = 1 << 63
 
 // Stream is the reader's end of a streaming call. Object 0 of its task is its end; items are the objects from 1 on.
 // When the last Stream is collected whose items are not all taken, the node hears that nobody reads them.
-type Stream struct{ *items }
+type Stream struct {
+	*items
+
+	loss *Loss // of the attempt that has made the call
+}
 
 // items are those of a stream that have come and were not taken. The session knows them, and not the Stream, until the
 // stream has ended.
@@ -33,7 +37,7 @@ func (s *Session) SubmitStream(ctx context.Context, sub *Submission, b Blocker) 
 	if _, err := s.Submit(ctx, sub, b); err != nil {
 		return nil, err
 	}
-	st := &Stream{items: sub.stream}
+	st := &Stream{items: sub.stream, loss: sub.Loss}
 	runtime.AddCleanup(st, func(i *items) { i.end.s.closeItems(i) }, st.items)
 	return st, nil
 }
@@ -78,13 +82,14 @@ func (st *Stream) Next(ctx context.Context, b Blocker) (*Object, error) {
 	}
 }
 
-// Close gives up the items that were not taken, and ends the task if it still runs.
+// Close gives up the items that were not taken, and cancels the task if it still runs. The task of an
+// attempt that has lost is not cancelled.
 func (st *Stream) Close() {
 	s := st.end.s
 	ended := st.end.Ready()
 	st.end.IgnoreError()
 	s.closeItems(st.items)
-	if !ended {
+	if !ended && !st.loss.Happened() {
 		_ = s.Cancel(st.end, false, true) // it fails with the session, and the task ends with that
 	}
 }

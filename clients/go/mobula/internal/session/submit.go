@@ -33,6 +33,8 @@ type Submission struct {
 	Actor *Actor
 	// Parent is the node's handle of the submitting task; 0 outside of one.
 	Parent uint64
+	// Loss is that of the submitting attempt; nil outside of one.
+	Loss *Loss
 	// Returns is the number of results.
 	Returns int
 	// CallerPC is a program counter in the caller, for the call site; 0 when unknown.

@@ -51,7 +51,7 @@ func TestACallIsCancelledWhileItsWorkerInterruptsIt(t *testing.T) {
 	g.wait(t)
 	var both sync.WaitGroup
 	for range 1000 {
-		both.Go(func() { h.w.cancel(handle, "the caller has cancelled it") })
+		both.Go(func() { h.w.cancel(&mobulav1.CancelTask{Handle: handle, Reason: "the caller has cancelled it"}) })
 		both.Go(func() { h.w.interrupt("the worker is exiting", func(*call) bool { return true }) })
 	}
 	both.Wait()

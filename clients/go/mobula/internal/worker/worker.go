@@ -176,7 +176,7 @@ func (w *Worker) Frame(kind mobulav1.FrameKind, payload []byte) error {
 		if err := m.UnmarshalVT(payload); err != nil {
 			return err
 		}
-		w.cancel(m.GetHandle(), m.GetReason())
+		w.cancel(&m)
 		return nil
 	case mobulav1.FrameKind_FRAME_KIND_CREDIT:
 		var m mobulav1.Credit
@@ -299,15 +299,20 @@ func (w *Worker) pollForCall() {
 func (w *Worker) flush() { _ = w.rt.Session.Flush() }
 
 // cancel cancels the context of a running call. A call that has not started runs with a cancelled context.
-func (w *Worker) cancel(handle uint64, reason string) {
-	why := &cancelled{reason: reason}
+func (w *Worker) cancel(m *mobulav1.CancelTask) {
+	why := &cancelled{reason: m.GetReason()}
 	w.mu.Lock()
 	var cancel context.CancelCauseFunc
-	if c := w.calls[handle]; c != nil {
+	c := w.calls[m.GetHandle()]
+	if c != nil {
 		c.stopped, cancel = why, c.cancel
 	}
 	w.mu.Unlock()
-	if cancel != nil {
+	switch {
+	case cancel == nil:
+	case m.GetSuperseded():
+		c.task.Loss.Record(func() { cancel(why) })
+	default:
 		cancel(why)
 	}
 }
