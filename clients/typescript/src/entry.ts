@@ -31,6 +31,8 @@ export class Entry {
   declare isExpected?: boolean;
   /** Who takes care of an error: a reader in this process, or somebody else. It is merely declared too. */
   declare interest?: "read" | "elsewhere";
+  /** How many gets are waiting for the value. It is merely declared too. */
+  declare readers?: number;
   #watchers: Set<() => void> | undefined;
 
   /**

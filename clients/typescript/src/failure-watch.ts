@@ -10,7 +10,8 @@ import { isEncodedError } from "./unread-errors.js";
  */
 const EARLIER_ERROR_MS = 100;
 
-function hasFailed({ entry }: Held): boolean {
+/** Reports whether the error of an object has arrived. */
+export function hasFailed({ entry }: Held): boolean {
   return isEncodedError(entry.value);
 }
 

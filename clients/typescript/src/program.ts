@@ -10,7 +10,7 @@ import {
 } from "./dashboard.js";
 import { Driver, splitAddresses, wantsReconnection } from "./driver.js";
 import { MobulaError } from "./errors.js";
-import { FailureWatch } from "./failure-watch.js";
+import { FailureWatch, hasFailed } from "./failure-watch.js";
 import { type Notice, Notice_Kind, Role } from "./gen/mobula/v1/session_pb.js";
 import { Language } from "./gen/mobula/v1/task_pb.js";
 import { GoSetup } from "./go-setup.js";
@@ -380,7 +380,9 @@ export async function get(refs: Ref<unknown> | readonly Ref<unknown>[], options:
     for (const one of held) values.push(await getValue(one, { ...left(), signal: watch.signal }, found));
     return values;
   } catch (error) {
-    for (const { session, entry } of held) session.unread.read(entry); // the first error stands for all
+    // The first error stands for all, but a timeout or an abort stands for none.
+    if (error === watch || hasFailed(held[values.length] as Held))
+      for (const { session, entry } of held) session.unread.read(entry);
     if (error === watch) await getValue(await watch.first(), left(), found); // It throws.
     throw error;
   } finally {

@@ -127,10 +127,11 @@ export async function getValue(
 ): Promise<unknown> {
   const { session, entry } = held;
   entry.holds++; // the program may drop its ref meanwhile
+  session.unread.beginWait(entry);
   try {
-    session.unread.read(entry);
     const left = session.relay && countdown(options);
     if (!entry.value) await session.until("value", entry, options);
+    session.unread.read(entry);
     noteResult();
     const parts = session.read(entry.value ?? new Uint8Array(), left?.());
     const value = (held.read ? unpackPortable : unpack)(parts instanceof Promise ? await parts : parts, (named) =>
@@ -139,6 +140,7 @@ export async function getValue(
     const convert = held.read ?? held.fit;
     return convert ? convert(value) : value;
   } finally {
+    session.unread.endWait(entry);
     session.release(entry);
   }
 }

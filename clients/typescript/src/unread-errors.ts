@@ -48,9 +48,11 @@ export class UnreadErrors {
 
   /** Takes the encoded result of a call. */
   arrived(entry: Entry, value: Uint8Array): void {
-    if (!isEncodedError(value) || entry.interest === "elsewhere") return;
+    if (!isEncodedError(value)) return;
+    const interest = entry.readers ? "read" : entry.interest;
+    if (interest === "elsewhere") return;
     const error = originOf(value);
-    if (entry.interest === "read") this.#settle(error);
+    if (interest === "read") this.#settle(error);
     else if (entry.holds <= 0) this.#abandon(error);
     else if (isUnexpected(error) && this.#held.size < REMEMBERED_MAX) {
       this.#held.set(entry, error);
@@ -69,6 +71,16 @@ export class UnreadErrors {
         message: lines.join("\n"),
       }),
     );
+  }
+
+  /** Records that a get waits for an object. An error that arrives before `endWait` counts as read. */
+  beginWait(entry: Entry): void {
+    entry.readers = (entry.readers ?? 0) + 1;
+  }
+
+  /** Records that a get has stopped waiting, with or without the outcome. */
+  endWait(entry: Entry): void {
+    entry.readers = (entry.readers ?? 1) - 1;
   }
 
   /** Records that the program reads the outcome of an object, now or when it arrives. */

@@ -168,6 +168,46 @@ test("an error that nobody reads is printed once, and no other error is", async 
   );
 });
 
+test("a get that ends without the outcome does not count as reading the error", async () => {
+  const { stderr, code } = await program(`
+    await mobula.init({ numCpus: 1 });
+    const { fail } = await import(${JSON.stringify(new URL("unread.js", import.meta.url).href)});
+    const giveUp = (refs, options) => mobula.get(refs, options).then(() => process.exit(3), () => {});
+    const stop = new AbortController();
+    const { RemoteGates } = await import(${JSON.stringify(new URL("stateful.js", import.meta.url).href)});
+    const gates = RemoteGates.options({ maxConcurrency: 2, numCpus: 0 }).remote();
+    const gate = gates.pass.remote("gate");
+    const after = (text, options = {}) => fail.options(options).remote(text, gate);
+    const refs = ["timeout", "abort", "head", "tail", "shared", "again"].map((text) => after(text));
+    const cancelled = after("cancelled", { signal: stop.signal });
+    const waits = [
+      giveUp(refs[0], { timeoutMs: 0 }),
+      giveUp(refs[1], { signal: stop.signal }),
+      giveUp([refs[2], refs[3]], { signal: stop.signal }),
+      giveUp(refs[4]),
+      giveUp(refs[4], { signal: stop.signal }),
+      giveUp(refs[5], { signal: stop.signal }),
+      giveUp(cancelled, { signal: stop.signal }),
+    ];
+    stop.abort();
+    await waits[0];
+    await gates.open.call("gate");
+    await Promise.all(waits);
+    // A ref's entry shows that its outcome has arrived, without reading it.
+    const { heldBy } = await import(${JSON.stringify(new URL("../src/refs.js", import.meta.url).href)});
+    while (!refs.every((ref) => heldBy(ref).entry.ready)) await new Promise((resolve) => setTimeout(resolve, 20));
+    await giveUp(refs[5]);
+    globalThis.kept = refs;
+  `);
+  assert.equal(code, 0, stderr);
+  const warnings = stderr.split("\n").filter((line) => line.includes("Unhandled error"));
+  assert.deepEqual(
+    warnings.map((line) => /\w+$/.exec(line)?.[0] ?? line).sort(),
+    ["abort", "head", "tail", "timeout"],
+    stderr,
+  );
+});
+
 test("an idle worker warns only of the error that it has dropped", async () => {
   const { stderr, code } = await program(`
     const { leaveErrors } = await import(${JSON.stringify(new URL("unread.js", import.meta.url).href)});
