@@ -17,7 +17,7 @@ import { type ActorKind, currentSession, getValue, type Held, heldBy, hold, pack
 import { ARGS_BYTES, type Session, type TemplateInit } from "./session.js";
 import type { StoredArgument } from "./stored-arguments.js";
 import { Items, Stream } from "./stream.js";
-import { loading, running } from "./task.js";
+import { loading, running, watchLoss } from "./task.js";
 import { NO_TRACE, submitted } from "./tracing.js";
 import { type Named, pack, packPortable } from "./values/write.js";
 import { encodeValue, sizeOf } from "./wire.js";
@@ -495,7 +495,10 @@ function submit(
   if (shared?.length) session.storedArguments.submitted(entry, shared);
   for (const one of put) session.release(one); // the call holds them
   if (signal) {
-    const cancel = () => session.cancel(entry, false, false);
+    const hasLost = watchLoss();
+    const cancel = () => {
+      if (!hasLost()) session.cancel(entry, false, false);
+    };
     signal.addEventListener("abort", cancel, { once: true });
     entry.watch(() => {
       // each item of a stream also notifies the watchers

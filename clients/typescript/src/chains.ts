@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import type { Entry } from "./entry.js";
 import type { Session } from "./session.js";
+import { watchLoss } from "./task.js";
 
 // It adds to the cost of promises only after a program has asked for `cancelChains`.
 const storage = new AsyncLocalStorage<Chain>();
@@ -26,6 +27,8 @@ export class Chains {
   /** The calls of the unfinished chains, by task. */
   readonly calls = new Map<string, Call>();
   isCancelled = false;
+  /** Whether the attempt that runs the loop has lost, which spares all calls. */
+  readonly hasLost = watchLoss();
 
   begin(): Chain {
     return new Chain(this);
@@ -38,7 +41,7 @@ export class Chains {
   cancel(): void {
     this.isCancelled = true;
     // Later calls go first, so that none starts on the resources that an earlier call releases.
-    for (const call of [...this.calls.values()].reverse()) call.drop(!call.isShared);
+    for (const call of [...this.calls.values()].reverse()) call.drop(!call.isShared && !this.hasLost());
     this.calls.clear();
   }
 }
@@ -68,7 +71,7 @@ export class Chain {
     if (this.#isFinished) return;
     const drop = holdUntilReady(session, entry);
     if (isCancelled) {
-      drop(true);
+      drop(!this.#all.hasLost());
       return;
     }
     const task = taskOf(entry);

@@ -5,7 +5,7 @@ import { invalid, refuseUnknown } from "./options.js";
 import { cancel, get } from "./program.js";
 import { heldBy, Ref } from "./refs.js";
 import { Results } from "./results.js";
-import { running } from "./task.js";
+import { running, watchLoss } from "./task.js";
 
 const CONCURRENCY = 64;
 
@@ -71,6 +71,7 @@ class Mapping<I, T> {
   readonly #results: Results<{ readonly outcome: Outcome<I, T>; readonly chain: Chain | undefined }>;
   readonly #chains: Chains | undefined;
   readonly #unfinished = new Set<Ref<T>>();
+  readonly #hasLost = watchLoss();
   readonly #stop = new AbortController();
   #source: Iterator<I> | AsyncIterator<I> | undefined; // until it has finished
 
@@ -128,7 +129,7 @@ class Mapping<I, T> {
    */
   stop(): void {
     if (this.#isStopped) return;
-    for (const ref of this.#unfinished) cancelUnlessDone(ref);
+    for (const ref of this.#unfinished) this.#giveUp(ref);
     this.#chains?.cancel();
     this.#stop.abort();
     this.#results.close();
@@ -163,7 +164,7 @@ class Mapping<I, T> {
       throw new TypeError(
         "the function of map must return a ref, by which the call can be cancelled: use .remote(), not .call()",
       );
-    if (this.#isStopped) cancelUnlessDone(ref);
+    if (this.#isStopped) this.#giveUp(ref);
     this.#unfinished.add(ref);
     try {
       return { input, ok: true, value: await get(ref, { signal: this.#stop.signal }) };
@@ -173,9 +174,12 @@ class Mapping<I, T> {
       this.#unfinished.delete(ref);
     }
   }
-}
 
-function cancelUnlessDone(ref: Ref<unknown>): void {
-  const { session, entry } = heldBy(ref);
-  if (!entry.ready && !session.ended) cancel(ref, { recursive: true });
+  /** Cancels an unfinished call, unless the attempt that runs the loop has lost. */
+  #giveUp(ref: Ref<T>): void {
+    const { session, entry } = heldBy(ref);
+    if (entry.ready || session.ended) return;
+    if (this.#hasLost()) session.unread.ignore(entry);
+    else cancel(ref, { recursive: true });
+  }
 }

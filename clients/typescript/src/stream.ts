@@ -5,6 +5,7 @@ import { ConsumedSchema, FrameKind } from "./gen/mobula/v1/session_pb.js";
 import { misplacedInJson } from "./json.js";
 import { getValue, type Held, hold, Ref } from "./refs.js";
 import type { Session } from "./session.js";
+import { watchLoss } from "./task.js";
 import type { Named } from "./values/write.js";
 
 const NOBODY_READS = 2n ** 63n;
@@ -13,6 +14,7 @@ const NOBODY_READS = 2n ** 63n;
 export class Items implements ResultSink {
   readonly #session: Session;
   readonly #stream: Entry;
+  readonly #hasLost = watchLoss();
   #arrived: Entry[] = [];
   #next = 1;
   #closed = false;
@@ -66,7 +68,10 @@ export class Items implements ResultSink {
     return this.#arrived.shift();
   }
 
-  /** Stops reading: items that still arrive are dropped. With `cancel`, the task is cancelled too. */
+  /**
+   * Stops reading: items that still arrive are dropped. With `cancel`, the task is cancelled too, unless the attempt
+   * that has submitted it has lost.
+   */
   close(cancel: boolean): void {
     if (this.#closed) return;
     this.#closed = true;
@@ -75,7 +80,7 @@ export class Items implements ResultSink {
     if (this.#stream.ready || this.#session.ended) return;
     this.#stream.notify(); // wakes a waiting reader
     this.#consumed(NOBODY_READS);
-    if (cancel) this.#session.cancel(this.#stream, false, false);
+    if (cancel && !this.#hasLost()) this.#session.cancel(this.#stream, false, false);
   }
 
   #consumed(items: bigint): void {

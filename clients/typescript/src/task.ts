@@ -17,6 +17,8 @@ export interface Running {
   readonly waits: (asked: Uint8Array | undefined) => () => void;
   /** Makes the actor exit after this call. It returns false if the task is not a running method. */
   readonly exitActor: () => boolean;
+  /** Whether another attempt of the task has won. */
+  readonly hasLost?: boolean;
   /** Fails a worker's task if its promise has been collected, because nothing can settle it. Reports whether it did. */
   readonly failIfUnreachable?: (error: Error) => boolean;
 }
@@ -60,6 +62,16 @@ let awaited: Loading | undefined;
 export function running(): Running | undefined {
   const store = serves ? storage.getStore() : undefined;
   return store && "waits" in store ? store : undefined;
+}
+
+/**
+ * Returns a function that reports whether the calling attempt has lost against another attempt since this call. Such an
+ * attempt stops, but the clean-up on its way out must not cancel what it has submitted: other work may hold those refs,
+ * and a call may be changing its actor. Work that begins after the loss is cancelled as usual.
+ */
+export function watchLoss(): () => boolean {
+  const task = running();
+  return task && !task.hasLost ? () => task.hasLost === true : () => false;
 }
 
 /** The tasks of this worker whose code has begun and has not finished. */

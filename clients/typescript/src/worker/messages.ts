@@ -169,12 +169,13 @@ export function encodeRevoked(lane: number, returned: readonly TaskNumber[]): Ui
   return message.take();
 }
 
-/** Decodes a CancelTask frame: the task's number, and then the reason. */
-export function decodeCancelTask(payload: Uint8Array): { task: TaskNumber; reason: string } {
-  const cancel = { task: NOTHING, reason: "" };
+/** Decodes a CancelTask frame: the task's number, the reason, and whether another attempt has won. */
+export function decodeCancelTask(payload: Uint8Array): { task: TaskNumber; reason: string; superseded: boolean } {
+  const cancel = { task: NOTHING, reason: "", superseded: false };
   for (const message = new Reader(payload); message.next(); ) {
     if (message.field === 1) cancel.task = message.encoded;
     else if (message.field === 2) cancel.reason = message.text;
+    else if (message.field === 3) cancel.superseded = message.number !== 0;
   }
   return cancel;
 }

@@ -40,6 +40,7 @@ export class Call {
   gpuIds: readonly string[] = [];
   trace: Trace;
   ended = false;
+  hasLost = false;
   /** How many items of its stream have been read. */
   read = 0;
   /** The stray error that has failed the call. */
@@ -123,8 +124,9 @@ export class Call {
     this.#abort?.signal.throwIfAborted();
   }
 
-  /** Tells the task that it was cancelled. */
-  cancel(reason: string): void {
+  /** Tells the task that it was cancelled. `superseded` says that another attempt has won. */
+  cancel(reason: string, superseded = false): void {
+    this.hasLost ||= superseded;
     this.#controller().abort(
       new MobulaError("CANCELLED", reason || "the task was cancelled", { function: this.template.name }),
     );
@@ -248,8 +250,8 @@ export class Worker {
         return this.session.send(FrameKind.REVOKED, encodeRevoked(lane, this.#lanes.get(lane)?.takeQueue() ?? []));
       }
       case FrameKind.CANCEL_TASK: {
-        const { task, reason } = decodeCancelTask(payload);
-        return this.#calls.get(key(task))?.cancel(reason);
+        const { task, reason, superseded } = decodeCancelTask(payload);
+        return this.#calls.get(key(task))?.cancel(reason, superseded);
       }
       case FrameKind.CONSUMED: {
         const { task, items } = decodeConsumed(payload);
