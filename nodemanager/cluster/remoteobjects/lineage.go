@@ -53,7 +53,7 @@ type jobLineage struct {
 	// postponed has the objects that are held by peers and have no record yet, by the pending object that their specs
 	// name.
 	postponed map[*ownership.Object]map[*ownership.Object]bool
-	// inherited has the records of lost owners from which this node has replayed tasks that have retries left.
+	// inherited has the records of lost owners from which this node has replayed tasks that may still run again.
 	inherited map[id.Object]inheritedRecord
 }
 
@@ -197,6 +197,7 @@ func (lg *Lineage) TaskFinished(t *kernel.Task) {
 		case v == nil || !o.Live():
 		case v.Failed:
 			lg.Revoke(j, o.ID)
+			lg.deleteInherited(j, o.ID)
 		case v.Stored || v.Size > lineageValueMax:
 			lg.recordOf(j, o, 0, ownertransfer.DepthMax)
 		case !IsHandleOfLocal(o) && lg.isHeldByPeer(o):

@@ -12,17 +12,20 @@ import (
 
 // A new owner runs a task again from its lineage record, so that record counts the task's attempts.
 
-// inheritedRecord is the record of a lost owner, which stays in the control plane after the replay of its task.
+// inheritedRecord is the record of a lost owner, which stays in the control plane after the replay of its task. The
+// holders use it if this node is lost without a record of its own. So it counts the attempts like this node's record,
+// and is deleted when the task has failed or has no retries left.
 type inheritedRecord struct {
-	key     ownertransfer.Key
+	writer  peerref.Ref
 	encoded []byte
 }
 
 // CountedInRecord reports whether the retries of a task have a limit, and the control plane may have the task's spec.
 func CountedInRecord(t *kernel.Task) bool {
-	recorded := t.Extras().Recorded
+	recorded, l := t.Extras().Recorded, lineageOf(t.Template.Job)
 	for o := range t.Original().Results {
-		recorded = recorded || lineageOf(t.Template.Job).records.Get(o.ID).Written()
+		_, inherited := l.inherited[o.ID]
+		recorded = recorded || inherited || l.records.Get(o.ID).Written()
 	}
 	return recorded && t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.MaxRetries() >= 0
 }
@@ -71,31 +74,48 @@ func (lg *Lineage) OnRetry(t *kernel.Task) {
 	for o := range t.Original().Results {
 		if records := &lineageOf(j).records; !t.HasRetries() {
 			lg.Revoke(j, o.ID)
-			if r, ok := lineageOf(j).inherited[o.ID]; ok {
-				lg.store.delete(r.key, o.ID, r.encoded)
-				delete(lineageOf(j).inherited, o.ID)
-			}
 		} else if before := records.Bytes(); records.Get(o.ID) != nil && t.Raw != nil {
 			records.SetSpec(recordStore{lg.store, j}, o.ID, lg.specOf(t))
 			j.Lineage.ChargeRecord(records.Bytes() - before)
 		}
+		lg.countInInherited(t, o.ID)
 	}
 }
 
-// CountReplay counts the attempt of a task that this node has replayed, in the lost node's record of a result. If this
-// node is lost too, a holder that has not heard of it yet finds that record.
+// CountReplay counts the attempt of a task that this node has replayed, in the lost node's record of a result.
 func (lg *Lineage) CountReplay(t *kernel.Task, lost peerref.Ref, oid id.Object, record *mobulav1.Will) {
-	if t.Target() != nil || t.Done() || t.MaxRetries() < 0 {
+	if t.Target() != nil || t.Done() {
 		return
 	}
-	key, l := ownertransfer.Key{Owner: lost.Node}, lineageOf(t.Template.Job)
-	if lg.store.delete(key, oid, ownertransfer.Encode(record)); !t.HasRetries() {
-		return
-	}
-	record.Submit = lg.specOf(t)
+	l := lineageOf(t.Template.Job)
 	if l.inherited == nil {
 		l.inherited = make(map[id.Object]inheritedRecord)
 	}
-	l.inherited[oid] = inheritedRecord{key, ownertransfer.Encode(record)}
-	lg.store.put(t.Template.Job, lost.Record(), oid, l.inherited[oid].encoded)
+	if l.inherited[oid] = (inheritedRecord{lost, ownertransfer.Encode(record)}); t.MaxRetries() >= 0 {
+		lg.countInInherited(t, oid)
+	}
+}
+
+// countInInherited writes the attempts of a task into the inherited record of a result, if there is one. After the last
+// retry it deletes that record.
+func (lg *Lineage) countInInherited(t *kernel.Task, oid id.Object) {
+	j := t.Template.Job
+	old, ok := lg.deleteInherited(j, oid)
+	if !ok || !t.HasRetries() || t.Raw == nil {
+		return
+	}
+	record := ownertransfer.Decode(old.encoded)
+	record.Submit = lg.specOf(t)
+	counted := inheritedRecord{old.writer, ownertransfer.Encode(record)}
+	lineageOf(j).inherited[oid] = counted
+	lg.store.put(j, counted.writer.Record(), oid, counted.encoded)
+}
+
+// deleteInherited deletes the inherited record of an object from the control plane, and returns it.
+func (lg *Lineage) deleteInherited(j *kernel.Job, oid id.Object) (r inheritedRecord, ok bool) {
+	if r, ok = lineageOf(j).inherited[oid]; ok {
+		lg.store.delete(ownertransfer.Key{Owner: r.writer.Node}, oid, r.encoded)
+		delete(lineageOf(j).inherited, oid)
+	}
+	return r, ok
 }
