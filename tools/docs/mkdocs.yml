@@ -32,6 +32,7 @@ extra:
     tests/bench/results/spot.md: benchmarks/spot.md
     tests/bench/results/speculation.md: benchmarks/speculation.md
     tests/bench/results/transfers.md: benchmarks/transfers.md
+    tests/bench/results/weights.md: benchmarks/weights.md
     tests/bench/results/network.md: benchmarks/network.md
     tests/bench/results/sharing.md: benchmarks/sharing.md
     tests/bench/results/remote.md: benchmarks/remote.md
@@ -287,6 +288,7 @@ nav:
           - benchmarks/speculation.md
           - benchmarks/transfers.md
           - benchmarks/network.md
+          - benchmarks/weights.md
           - benchmarks/sharing.md
           - benchmarks/remote.md
           - benchmarks/submissions.md

@@ -13,7 +13,7 @@ from network.lab import MB, Setup
 from network.runs import CASES, run
 
 _BY_SIZE = ["one_value", "many_values", "by_value", "shuffle", "allreduce", "broadcast"]
-_EVERY = CASES["Mobula"]
+_EVERY = [case for case in CASES["Mobula"] if not case.endswith("_update")]  # The suite ``weights`` has those.
 RUNS = {
     "eight": (Setup(8, 15 * MB, 50 * MB), _EVERY),
     "small": (Setup(8, 15 * MB, 10 * MB, part=150_000), _BY_SIZE),

@@ -11,6 +11,8 @@ from sample import BUILT, ROOT
 from .execution import Step, Suite
 
 BENCH = ROOT / "tests" / "bench"
+WITH_HOSTS = f"{BENCH}:{ROOT / 'clients/python/tests'}"
+"""The PYTHONPATH of a program that creates test hosts."""
 RAY_DATA = {"RAY_DEFAULT_OBJECT_STORE_MEMORY_PROPORTION": "0.5"}
 """Ray Data's documentation recommends half of the memory for the object store. The default is 0.3."""
 
@@ -125,11 +127,17 @@ def queries() -> list[Step]:
 
 
 def network() -> list[Step]:
-    path = f"{BENCH}:{ROOT / 'clients/python/tests'}"
     return [
-        script(system, f"network/measure.py measure {table}", PYTHONPATH=path)
+        script(system, f"network/measure.py measure {table}", PYTHONPATH=WITH_HOSTS)
         for system in ("Mobula", "gloo", "Ray")
         for table in (("eight", "small", "many", "distant") if system == "Mobula" else ("eight", "many"))
+    ]
+
+
+def spot() -> list[Step]:
+    return [
+        *compared("spot/measure.py", "measure"),
+        *(script("Mobula", f"spot/power.py measure {kind}", PYTHONPATH=WITH_HOSTS) for kind in ("actors", "rounds")),
     ]
 
 
@@ -205,12 +213,11 @@ SUITES = {
         ],
         build=[go_build("durable"), "make .bin/initdb.built"],
     ),
-    "spot": Suite([drop_in("spot/measure.py measure"), script("Ray", "spot/measure.py measure")], ["ray", "numpy"]),
-    "speculation": Suite(
-        [script("Mobula", "speculation/measure.py measure", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")]
-    ),
+    "spot": Suite(spot(), ["ray", "numpy"], minutes=40),
+    "speculation": Suite([script("Mobula", "speculation/measure.py measure", PYTHONPATH=WITH_HOSTS)]),
     "transfers": Suite(compared("transfers/measure.py", "shuffle", "broadcast"), ["ray"]),
     "network": Suite(network(), ["ray", "torch", "numpy"], [go_build("network/program")], minutes=60),
+    "weights": Suite([script("Mobula", "weights/measure.py measure", 3, PYTHONPATH=WITH_HOSTS)], ["numpy"]),
     "sharing": Suite(compared("sharing/measure.py", "measure"), ["ray"]),
     "remote": Suite(
         [script(system, f"remote/measure.py measure_{system.lower()}") for system in ("Mobula", "Ray", "TCP")], ["ray"]

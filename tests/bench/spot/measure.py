@@ -9,15 +9,14 @@ from __future__ import annotations
 
 import collections
 import importlib
-import itertools
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
 from typing import Any
 
-import numpy as np
 from sample import QUICK, main, record
+
+from spot.training import LAST_STEP_SECONDS, Progress, Training
 
 WORKERS = 2 if QUICK else 20
 SPOT_NODES = 2 if QUICK else 5
@@ -25,102 +24,7 @@ REPLACEMENTS = 1 if QUICK else 5
 PERIOD_SECONDS = 3 if QUICK else 20
 # The remaining nodes have room for all work while a node is replaced.
 NODE_CPUS = 8
-SHARDS = 2
-TASK_SECONDS = 0.5
-# The weights and each gradient have 256 KB, so they go through the object stores.
-PARAMETERS = 1 << 15
 STORE_BYTES = 200 << 20
-LAST_STEP_SECONDS = 120
-
-
-def gradient(weights: Any, step: int, shard: int) -> Any:
-    """Stands for the work on one shard of a batch."""
-    time.sleep(TASK_SECONDS)
-    return np.full_like(weights, step + shard)
-
-
-class ParameterServer:
-    """Adds the gradient of each step once, even if a retried call pushes it again."""
-
-    def __init__(self) -> None:
-        self.weights = np.zeros(PARAMETERS)
-        self.steps: set[int] = set()
-
-    def pull(self) -> Any:
-        return self.weights
-
-    def push(self, step: int, *gradients: Any) -> None:
-        if step not in self.steps:
-            self.steps.add(step)
-            self.weights = self.weights + sum(gradients)
-
-    def applied(self) -> set[int]:
-        return self.steps
-
-
-class Worker:
-    """Runs the tasks of a step, and passes the refs of their results to the parameter server."""
-
-    def __init__(self, server: Any) -> None:
-        self.ray = importlib.import_module("ray")
-        self.server = server
-        self.gradient = self.ray.remote(num_cpus=0.25)(gradient)
-
-    def train(self, step: int) -> int:
-        weights = self.server.pull.remote()
-        gradients = [self.gradient.remote(weights, step, shard) for shard in range(SHARDS)]
-        # Otherwise this push would delay later calls of the server.
-        self.ray.wait(gradients, num_returns=SHARDS, fetch_local=False)
-        self.ray.get(self.server.push.remote(step, *gradients))
-        return step
-
-
-@dataclass
-class Progress:
-    """What the steps that have ended during a phase have achieved."""
-
-    seconds: list[float] = field(default_factory=list)
-    errors: collections.Counter[str] = field(default_factory=collections.Counter)
-
-
-class Training:
-    """Keeps one step in flight on each worker."""
-
-    def __init__(self, ray: Any) -> None:
-        self.ray = ray
-        self.server = ray.remote(num_cpus=0, resources={"head": 1})(ParameterServer).remote()
-        worker = ray.remote(num_cpus=1, max_restarts=-1, max_task_retries=-1, scheduling_strategy="SPREAD")(Worker)
-        self.idle = [worker.remote(self.server) for _ in range(WORKERS)]
-        self.numbers = itertools.count()
-        self.running: dict[Any, tuple[Any, float]] = {}
-        self.finished: set[int] = set()
-
-    def run(self, seconds: float, progress: Progress, *, submit: bool = True) -> None:
-        """Trains for some time. Without ``submit``, it only waits for the steps in flight."""
-        end = time.monotonic() + seconds
-        while time.monotonic() < end and (submit or self.running):
-            while submit and self.idle:
-                worker = self.idle.pop()
-                self.running[worker.train.remote(next(self.numbers))] = worker, time.monotonic()
-            for ref in self.ray.wait(list(self.running), timeout=0.1)[0]:
-                worker, began = self.running.pop(ref)
-                self.idle.append(worker)
-                try:
-                    self.finished.add(self.ray.get(ref))
-                    progress.seconds.append(time.monotonic() - began)
-                except self.ray.exceptions.RayError as error:
-                    progress.errors[type(error).__name__] += 1
-
-    def check(self) -> None:
-        """Compares the weights with those of a sequential run of the steps that the server has applied."""
-        weights, applied = self.ray.get(
-            [self.server.pull.remote(), self.server.applied.remote()], timeout=LAST_STEP_SECONDS
-        )
-        if (
-            not self.finished <= applied
-            or not (weights == sum(step + shard for step in applied for shard in range(SHARDS))).all()
-        ):
-            raise RuntimeError("the weights differ from those of a sequential run, or lack a finished step")
 
 
 def measure() -> None:
@@ -158,10 +62,8 @@ def measure() -> None:
         for _ in range(SPOT_NODES):
             add_node(wait=True)
         ray.init(address=cluster.address, log_to_driver=False)
-        training, stable, unstable = Training(ray), Progress(), Progress()
-        for _ in range(3):  # All processes start during these steps.
-            training.run(TASK_SECONDS, Progress())
-            training.run(LAST_STEP_SECONDS, Progress(), submit=False)
+        training, stable, unstable = Training(ray, WORKERS), Progress(), Progress()
+        training.warm_up()
         training.run(PERIOD_SECONDS, stable)
         with ThreadPoolExecutor(1) as trainer:  # Only the main thread can start a node of Ray.
             periods = trainer.submit(training.run, REPLACEMENTS * PERIOD_SECONDS, unstable)
