@@ -383,3 +383,19 @@ module, default, said = ray.get(use.remote())
 assert (module, default) == ("ray.dashboard.head", None) and "ray.util.connect" in said
 """
     run(tmp_path, program, declarations=DECLARATIONS)
+
+
+@pytest.mark.parametrize("lookup", ["hasattr(ray, 'no_such_name')", "hasattr(ray, 'client_builder')"])
+def test_a_failed_lookup_does_not_keep_the_variables_of_its_caller(tmp_path: Path, lookup: str) -> None:
+    program = f"""
+import gc, weakref
+
+def look_up():
+    handle = set()
+    assert not {lookup}
+    return weakref.ref(handle)
+
+gc.disable()
+assert look_up()() is None
+"""
+    run(tmp_path, program)

@@ -59,7 +59,11 @@ class _Getattr:
                 raise
             from mobula.ray._missing import lookup
 
-            return lookup.attribute(list(self.names), attribute, caller, error)
+            # If the error has a cause, Mobula has the module, but a package that it needs is not installed.
+            # No function may get the error and raise it, because that cycle would keep the caller's variables alive.
+            if error.__cause__ or (module := lookup.module_with(list(self.names), attribute)) is None:
+                raise
+            return lookup.attribute(module, attribute, caller)
 
 
 def find(name: str) -> ModuleSpec | None:

@@ -13,17 +13,17 @@ from mobula.ray import _frameworks, _hook, _missing
 from mobula.ray._missing import caller, index, placeholder
 
 
-def attribute(modules: list[str], name: str, frame: FrameType, failure: AttributeError) -> object:
-    """Returns what stands for a name in the caller's frame, or raises AttributeError.
+def module_with(modules: list[str], name: str) -> str | None:
+    """Returns the first of some modules in which Ray has a name, or None. It is None unless ``ray`` means Mobula."""
+    if not _hook._is_installed():
+        return None
+    return next((m for m in modules if index.entry(m, name) or index.has_module(f"{m}.{name}")), None)
 
-    ``modules`` are the names in Ray of the module that lacks it.
-    """
-    module = next((m for m in modules if index.entry(m, name) or index.has_module(f"{m}.{name}")), modules[0])
+
+def attribute(module: str, name: str, frame: FrameType) -> object:
+    """Returns what stands for a name of one of Ray's modules in the caller's frame, or raises AttributeError."""
     path = f"{module}.{name}"
     entry = index.entry(module, name)
-    # If the failure has a cause, Mobula has the module, but a package that it needs is not installed.
-    if failure.__cause__ or not _hook._is_installed() or (entry is None and not index.has_module(path)):
-        raise failure
     if caller.imports(frame):
         wanted = not caller.probes(frame, caller.IMPORT_ERRORS)
     else:
