@@ -285,8 +285,11 @@ def test_a_mapping_that_returns_copies_is_refused(tmp_path: Path) -> None:
 def test_negative_limits_are_refused() -> None:
     with pytest.raises(ValueError, match="max_patches"):
         WeightStore(max_patches=-1)
-    with pytest.raises(ValueError, match="timeout"):
-        WeightStore().update(pair(), timeout=-1)
+    for timeout in (-1, 0):
+        with pytest.raises(ValueError, match="timeout"):
+            WeightStore().update(pair(), timeout=timeout)
+        with pytest.raises(ValueError, match="timeout"):
+            WeightStore().latest_version(timeout=timeout)
 
 
 @pytest.mark.parametrize("damage", [lambda _: b"junk", lambda encode: encode(np.zeros(9, "u8"), np.ones(9, "u8"))])

@@ -123,6 +123,7 @@ class WeightStore:
         Raises:
             GetTimeoutError: if the timeout has passed.
         """
+        _check_timeout(timeout)
         number: int = mobula.get(self._history.number.remote(), timeout=timeout)
         return number
 
@@ -146,8 +147,7 @@ class WeightStore:
         """
         from mobula.util.weights._target import Target
 
-        if timeout is not None and not timeout >= 0:
-            raise ValueError(f"timeout must be 0 or more seconds, or None, but is {timeout}.")
+        _check_timeout(timeout)
         target = Target(tensors)
         deadline = None if timeout is None else time.monotonic() + timeout
         plan = self._plan(target.digest, deadline)
@@ -187,6 +187,11 @@ class WeightStore:
             else:
                 target.copy(whole)
                 return Update(plan.number, "whole", plan.size_bytes)
+
+
+def _check_timeout(timeout: float | None) -> None:
+    if timeout is not None and not timeout > 0:  # Even a version that is ready needs a call of the store's actor.
+        raise ValueError(f"timeout must be more than 0 seconds, or None, but is {timeout}.")
 
 
 def _remaining(deadline: float | None) -> float | None:
