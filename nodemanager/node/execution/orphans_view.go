@@ -81,7 +81,8 @@ func (ov orphanView) Describe(o *ownership.Object) (d orphan.Description) {
 	case ov.Dir.Lookup(o.ID) != o && !ov.isReplacedAttempt(t, o):
 		d.Needed = true
 	case kernel.IsBorrowed(o):
-		d.Needed = d.Needed || from.Object != o && (o.Value() == nil || kernel.MayBeHandle(o))
+		// A value with refs is no handle, so it is needed only by those that hold it.
+		d.Needed = d.Needed || from.Object != o && (o.Value() == nil || kernel.MayBeHandle(o) && len(o.Value().Refs) == 0)
 	case a != nil:
 		ov.describeActor(&d, a)
 	case t != nil && !t.Done() && t.Template.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
