@@ -35,9 +35,10 @@ const (
 // The methods of actorSearch run without the lock.
 type ActorLocator struct {
 	*kernel.Shared
-	actors *execution.ActorTable
-	peers  *peers.Links
-	remote *remoteobjects.Table
+	actors  *execution.ActorTable
+	peers   *peers.Links
+	remote  *remoteobjects.Table
+	aliases *remoteobjects.Aliases
 
 	waiting WaitingActors
 
@@ -103,6 +104,9 @@ func (al *ActorLocator) answer(aid id.Actor) (*mobulav1.ActorLocation, *mobulav1
 	}
 	if l := al.latest[aid].link; l != nil && l.Session != nil {
 		m.Next = append(m.Next, peerAddressOf(l))
+	}
+	if handle == nil { // The owner of an alias has the handle, or this node gets it after that owner's death.
+		handle = al.aliases.AliasOf(aid)
 	}
 	switch {
 	case handle == nil:

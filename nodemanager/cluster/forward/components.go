@@ -48,7 +48,8 @@ func New(
 		remoteActors: c.RemoteActors,
 	}
 	c.Locator = &ActorLocator{
-		Shared: k.Shared, actors: x.Actors, peers: p.Links, remote: r.Table, latest: make(map[id.Actor]located),
+		Shared: k.Shared, actors: x.Actors, peers: p.Links, remote: r.Table, aliases: r.Aliases,
+		latest: make(map[id.Actor]located),
 	}
 	c.Specs = &SpecKeeper{
 		Shared: k.Shared, actors: x.Actors, peers: p.Links,

@@ -49,6 +49,11 @@ func (hr *HoldRenewer) onOwnerGone(all []*renewal) {
 	var takeovers []*ownerSearch
 	for _, x := range all {
 		hr.suspend(x)
+		if hr.isNeeded(x.object) && hr.peers.HasDied(x.owner) {
+			if target := hr.aliases.KeepTarget(x.object); target != nil {
+				hr.borrow(target, x.cause, append(slices.Clone(x.lost), x.owner)...)
+			}
+		}
 		if !hr.isNeeded(x.object) || hr.remote.UpstreamOf(x.object) != nil ||
 			!x.lasting && !kernel.OwnerLost(x.object) {
 			hr.finish(x)

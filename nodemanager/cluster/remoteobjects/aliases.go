@@ -15,11 +15,15 @@ import (
 const aliasesMax = 1 << 16
 
 // Aliases tells peers which handles are aliases, and remembers the aliases that they have announced.
+//
+// Only the owner of an alias holds the actor's own handle. If that owner is lost, each holder of the alias does so.
 type Aliases struct {
 	*kernel.Shared
 	actors *execution.ActorTable
 
 	targets map[id.Actor]id.Actor // the actors for which the aliases of other nodes stand
+	// kept has the actors' own handles that this node holds for the aliases of lost owners.
+	kept map[id.Actor]*ownership.Object
 }
 
 // TargetOf returns the actor for which an alias stands, or else aid itself.
@@ -31,6 +35,50 @@ func (al *Aliases) TargetOf(aid id.Actor) id.Actor {
 		return target
 	}
 	return aid
+}
+
+// AliasOf returns a borrowed handle that stands for an actor, or nil. Of several, it returns the one with the lowest id.
+func (al *Aliases) AliasOf(aid id.Actor) (found *ownership.Object) {
+	for alias, target := range al.targets {
+		if target != aid {
+			continue
+		}
+		if o := al.Dir.Lookup(alias.Object(0)); o != nil && kernel.IsBorrowed(o) &&
+			(found == nil || ByObjectID(o, found) < 0) {
+			found = o
+		}
+	}
+	return found
+}
+
+// targetHandle returns the actor's own handle for which an object is an alias. It returns nil for other objects, and if
+// this node lacks that handle.
+func (al *Aliases) targetHandle(o *ownership.Object) *ownership.Object {
+	if aid := o.ID.Task(); o.ID.Index() == 0 && al.TargetOf(aid) != aid {
+		return al.Dir.Lookup(al.TargetOf(aid).Object(0))
+	}
+	return nil
+}
+
+// KeepTarget holds the actor's own handle for as long as an alias of a lost owner exists. It does nothing for other
+// objects. If it has created that handle, it returns it, and the caller must find an owner for it.
+func (al *Aliases) KeepTarget(alias *ownership.Object) (created *ownership.Object) {
+	aid := alias.ID.Task()
+	target, ok := al.targets[aid]
+	if !ok || alias.ID.Index() != 0 || al.kept[aid] != nil {
+		return nil
+	}
+	if handle := al.Dir.Lookup(target.Object(0)); handle != nil {
+		al.Dir.Retain(handle)
+		al.kept[aid] = handle
+		return nil
+	}
+	created = &NewBorrowed(kernel.JobOf(alias), true).Object
+	if err := al.Dir.Create(created, target.Object(0)); err != nil { // ForgetAlias drops the hold that this adds.
+		panic("invariant: " + err.Error())
+	}
+	created.SharedAcrossJobs, al.kept[aid] = true, created
+	return created
 }
 
 // AnnounceAliases tells a peer which of the refs that it is about to get are aliases. Its calls through an alias and
@@ -91,7 +139,13 @@ func (al *Aliases) OnAlias(ids []byte) error {
 
 // ForgetAlias forgets what a peer's alias stands for, once its handle has been freed.
 func (al *Aliases) ForgetAlias(handle *ownership.Object) {
-	if len(al.targets) > 0 && al.Dir.Lookup(handle.ID) == nil {
-		delete(al.targets, handle.ID.Task())
+	if len(al.targets)+len(al.kept) == 0 || al.Dir.Lookup(handle.ID) != nil {
+		return
+	}
+	aid := handle.ID.Task()
+	delete(al.targets, aid)
+	if kept := al.kept[aid]; kept != nil {
+		delete(al.kept, aid)
+		al.Dir.Drop(kept)
 	}
 }

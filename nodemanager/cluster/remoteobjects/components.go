@@ -27,7 +27,10 @@ func New(
 	traffic *distribution.Traffic,
 ) *Components {
 	c := new(Components)
-	c.Aliases = &Aliases{Shared: k.Shared, actors: x.Actors, targets: make(map[id.Actor]id.Actor)}
+	c.Aliases = &Aliases{
+		Shared: k.Shared, actors: x.Actors,
+		targets: make(map[id.Actor]id.Actor), kept: make(map[id.Actor]*ownership.Object),
+	}
 	c.Locations = &Locations{
 		Shared: k.Shared, objects: o.Table, peers: p.Links, byID: make(map[id.Object]*trackedValue),
 		traffic: traffic, downloads: make(map[*pull]struct{}),
@@ -50,6 +53,7 @@ func New(
 	c.Lineage = &Lineage{
 		Shared: k.Shared, overflow: o.Overflow, recorder: k.Recorder, jobs: k.Jobs, remote: c.Table, peers: p.Links,
 		barrier: p.Barrier, store: &recordWriter{Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs},
+		aliases: c.Aliases,
 	}
 	c.Locations.remote, c.Table.lineage = c.Table, c.Lineage
 	return c

@@ -40,6 +40,7 @@ type Lineage struct {
 	overflow *objects.Overflow
 	recorder *recorder.Recorder
 	jobs     *kernel.JobTable
+	aliases  *Aliases
 	remote   *Table
 	peers    *peers.Links
 	barrier  *peers.Barrier
@@ -119,6 +120,9 @@ func (lg *Lineage) OnHeld(m *mobulav1.Hold) error {
 // Write writes the record of an object that this node owns or has taken over, or of an actor that it runs. It returns
 // the record, or nil if the object gets none.
 func (lg *Lineage) Write(o *ownership.Object) *ownertransfer.Record {
+	if target := lg.aliases.targetHandle(o); target != nil { // The holders of an alias may have to restart its actor.
+		lg.Write(target)
+	}
 	j, t := kernel.JobOf(o), kernel.TaskOfObject(o)
 	if j == nil || j.Ended() || !ownedHere(j, o) && !IsHandleOfLocal(o) && !isTakenOver(o) ||
 		!mayOutliveNode(j, t) && !isPutOfWorker(o) {
