@@ -82,7 +82,8 @@ func (ov orphanView) Describe(o *ownership.Object) (d orphan.Description) {
 		d.Needed = true
 	case kernel.IsBorrowed(o):
 		// A value with refs is no handle, so it is needed only by those that hold it.
-		d.Needed = d.Needed || from.Object != o && (o.Value() == nil || kernel.MayBeHandle(o) && len(o.Value().Refs) == 0)
+		d.Needed = d.Needed ||
+			from.Object != o && (o.Value() == nil || kernel.MayBeHandle(o) && len(o.Value().Refs) == 0)
 	case a != nil:
 		ov.describeActor(&d, a)
 	case t != nil && !t.Done() && t.Template.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR:
