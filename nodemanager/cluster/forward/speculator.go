@@ -7,6 +7,7 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
@@ -199,11 +200,12 @@ func (sp *Speculator) attemptOf(t *kernel.Task) (a speculation.Attempt) {
 }
 
 // startAll starts extra attempts for as long as there are idle CPUs and the budgets allow it. None starts on a node
-// that is itself late with a task.
+// that is itself late with a task. A job may have two links to one node, so this compares nodes.
 func (sp *Speculator) startAll(due []dueTask) {
-	late := make(map[*kernel.Link]bool) // nil stands for this node
+	late, silent := make(map[id.Node]bool), make(map[id.Node]bool)
 	for _, d := range due {
-		late[d.task.ForwardedTo()] = true
+		node := sp.nodeOf(d.task.ForwardedTo())
+		late[node], silent[node] = true, silent[node] || d.silent
 	}
 	full := make(map[*kernel.Template]bool)
 	for _, d := range due {
@@ -212,16 +214,24 @@ func (sp *Speculator) startAll(due []dueTask) {
 			speculation.Decide(&state) == speculation.Continue {
 			continue
 		}
-		avoid := func(l *kernel.Link) bool { return late[l] }
+		avoid := func(l *kernel.Link) bool { return late[sp.nodeOf(l)] }
 		if d.silent { // A slow node is better than a silent one.
 			reason = mobulav1.SpeculationReason_SPECULATION_REASON_SILENT_NODE
-			avoid = func(l *kernel.Link) bool { return isSilent(l, sp.Loop.Now()) }
+			avoid = func(l *kernel.Link) bool { return silent[sp.nodeOf(l)] || isSilent(l, sp.Loop.Now()) }
 		}
 		if !sp.start(t, reason, avoid) {
 			full[t.Template] = true
 			sp.spillback.selectNodes(t.Template, len(due))
 		}
 	}
+}
+
+// nodeOf returns the peer of a link, or this node for nil.
+func (sp *Speculator) nodeOf(l *kernel.Link) id.Node {
+	if l == nil {
+		return sp.ID
+	}
+	return l.Node
 }
 
 // start starts an extra attempt on an idle node, and reports whether there was one. avoid gets nil for this node.
