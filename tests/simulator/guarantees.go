@@ -46,9 +46,8 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 		reader == x.owner() && h.hasLostALink() {
 		return "the attempt that has submitted it was cancelled after a link had closed"
 	}
-	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled && reader == x.owner() &&
-		h.hasRival(x.parent.work) {
-		return "the attempt that has submitted it has lost"
+	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && reader == x.owner() && stopsWithLoser(h, x.parent) {
+		return "the attempt that has submitted it has lost, or was stopped as an orphan of one that has lost"
 	}
 	if in := x.parent.incarnation; kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && in != nil && in.ended != 0 &&
 		x.op.Kind == scenario.Task && len(x.runs) == 0 &&

@@ -28,6 +28,11 @@ func attemptNumber(r *run) uint32 { return uint32(slices.Index(r.work.runs, r) +
 // hasRival reports whether a task with the option has been given to several nodes, so that an attempt may have lost.
 func (h *history) hasRival(x *work) bool { return x.op.Speculative > 0 && len(h.hosts(x)) > 1 }
 
+// stopsWithLoser reports whether a run was cancelled, and so were all its ancestors up to an attempt with a rival.
+func stopsWithLoser(h *history, r *run) bool {
+	return r.cancelled && (h.hasRival(r.work) || stopsWithLoser(h, r.work.parent))
+}
+
 // checkExtraStart is called before a run is added to its work.
 func checkExtraStart(h *history, r *run) {
 	x := r.work
