@@ -30,7 +30,12 @@ func (h *history) hasRival(x *work) bool { return x.op.Speculative > 0 && len(h.
 
 // stopsWithLoser reports whether a run was cancelled, and so were all its ancestors up to an attempt with a rival.
 func stopsWithLoser(h *history, r *run) bool {
-	return r.cancelled && (h.hasRival(r.work) || stopsWithLoser(h, r.work.parent))
+	for ; r.cancelled; r = r.work.parent {
+		if h.hasRival(r.work) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkExtraStart is called before a run is added to its work.

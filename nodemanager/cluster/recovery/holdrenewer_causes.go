@@ -47,9 +47,9 @@ func (hr *HoldRenewer) mayOutlast(o *ownership.Object) bool {
 // move separates a borrowed object from its upstream, and asks the owner for a hold.
 func (hr *HoldRenewer) move(x *remoteobjects.Record, b *remoteobjects.Borrowed, cause *mobulav1.ErrorValue) {
 	o := x.Object
-	// A former owner may have a record that the last owner lacks. That owner may have had only a copy of a large result,
-	// its record may not be committed yet, or an argument may have used its last retry there. It has deleted the former
-	// record of a task that must not run again. The record of an actor says whether the actor may restart.
+	// A former owner may have a record that the last owner lacks. The last owner may have had only a copy of a large
+	// result, its record may not be committed yet, or an argument may have used its last retry there. It has deleted
+	// the former record of a task that must not run again. The record of an actor says whether the actor may restart.
 	var lost []peerref.Ref
 	if v := o.Value(); v == nil || v.Stored || kernel.MayBeHandle(o) {
 		lost = b.FormerOwners()

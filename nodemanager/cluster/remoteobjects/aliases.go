@@ -37,7 +37,7 @@ func (al *Aliases) TargetOf(aid id.Actor) id.Actor {
 	return aid
 }
 
-// AliasOf returns a borrowed handle that stands for an actor, or nil. Of several, it returns the one with the lowest id.
+// AliasOf returns a borrowed handle that stands for an actor, or nil. It prefers the one with the lowest id.
 func (al *Aliases) AliasOf(aid id.Actor) (found *ownership.Object) {
 	for alias, target := range al.targets {
 		if target != aid {
