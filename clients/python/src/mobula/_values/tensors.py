@@ -98,7 +98,7 @@ def _content(storage: Any, contents: Contents) -> tuple[object, ...] | None:
     if key not in contents:  # Tensor.numpy would be simpler, but it forbids the sender to resize the tensor afterwards
         array = _array_type(size).from_address(address)
         array.storage = storage
-        # The buffer must not wrap a memoryview. Before Python 3.12.7, the garbage collector crashes on such a pair.
+        # The buffer must not wrap a memoryview. The garbage collector of Python 3.11 crashes on such a pair.
         contents[key] = (pickle.PickleBuffer(array), [])
     return contents[key]
 

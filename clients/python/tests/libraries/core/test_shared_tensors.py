@@ -142,7 +142,6 @@ def test_other_layouts_arrive_as_with_pickle():
 
 
 def test_the_garbage_collector_frees_a_packed_tensor_in_a_cycle():
-    """A failed call leaves such a cycle if the program keeps the exception in a variable."""
     tensor = filled(1, MIB)
     storage = weakref.ref(tensor.untyped_storage())
     cycle = [_values.pack(tensor)]
