@@ -103,7 +103,7 @@ def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, files: Fil
     if COMMANDS_MARK in markdown:
         return markdown.replace(COMMANDS_MARK, "\n".join(help_sections([])))
     return markdown.replace(
-        TYPEDOC_MARK, '<a class="md-button" href="typescript-api/index.html">Open the reference</a>'
+        TYPEDOC_MARK, '<a class="md-button" href="../reference/typescript-api/index.html">Open the reference</a>'
     )
 
 

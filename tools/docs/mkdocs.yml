@@ -96,6 +96,42 @@ markdown_extensions:
 
 plugins:
   - search
+  - redirects:
+      # Each key is a page that has moved or was merged. A target has no anchor, because the reader's anchor is appended.
+      redirect_maps:
+        adr/0004-sole-voter.md: adr/0011-servers-and-shards.md
+        adr/0005-hot-path.md: adr/0001-one-lock.md
+        adr/0012-leases-without-a-leader.md: adr/0034-the-lease.md
+        adr/0016-components.md: adr/0001-one-lock.md
+        adr/0018-fencing.md: adr/0018-one-incarnation.md
+        adr/0021-http-api.md: adr/0019-dashboard.md
+        adr/0033-slow-imports.md: adr/0029-devices.md
+        adr/0036-environments-on-other-nodes.md: internals/protocol/nodes.md
+        adr/0038-sharing.md: adr/0025-spreading-tasks.md
+        adr/0041-time-limits.md: internals/protocol/workers.md
+        adr/0042-takeover.md: adr/0022-submissions.md
+        clusters/redeploying.md: clusters/services.md
+        go/typed-calls.md: concepts/calls-between-languages.md
+        internals/scenarios.md: reference/guarantees.md
+        python/containers.md: deploy/containers.md
+        python/go.md: concepts/calls-between-languages.md
+        python/tracing.md: clusters/tracing.md
+        reference/changes-0.0.2.md: changelog.md
+        reference/changes-0.1.0.md: changelog.md
+        reference/changes-0.2.0.md: changelog.md
+        reference/commands.md: reference/cli.md
+        reference/data-execution.md: reference/data.md
+        reference/data-files.md: reference/data.md
+        reference/data-ray.md: reference/data.md
+        reference/data-tables.md: reference/data.md
+        reference/python-actors.md: reference/python-runtime.md
+        reference/python-environments.md: reference/python-runtime.md
+        reference/python-libraries.md: reference/python.md
+        reference/python-objects.md: reference/python-runtime.md
+        reference/python-tasks.md: reference/python-runtime.md
+        reference/python-util.md: reference/python-runtime.md
+        reference/python-workers.md: reference/python-runtime.md
+        reference/typescript.md: typescript/reference.md
   - mkdocstrings:
       handlers:
         python:
@@ -202,12 +238,7 @@ nav:
   - Reference:
       - Python:
           - reference/python.md
-          - reference/python-tasks.md
-          - reference/python-actors.md
-          - reference/python-objects.md
-          - reference/python-workers.md
-          - reference/python-environments.md
-          - reference/python-util.md
+          - reference/python-runtime.md
           - python/errors.md
           - python/coming-from-ray.md
           - python/tested-packages.md
@@ -217,19 +248,13 @@ nav:
           - reference/go-runtime.md
           - reference/go-types.md
           - reference/mobula-gen.md
-          - reference/typescript.md
           - reference/cross-language-calls.md
           - reference/stub-types.md
       - Data:
           - reference/data-api.md
           - reference/data.md
-          - reference/data-execution.md
-          - reference/data-files.md
-          - reference/data-tables.md
           - reference/buckets.md
-          - reference/data-ray.md
       - Other libraries:
-          - reference/python-libraries.md
           - reference/train-api.md
           - reference/train.md
           - reference/tune-api.md
@@ -241,6 +266,7 @@ nav:
       - Runtime:
           - reference/options.md
           - reference/limits.md
+          - reference/guarantees.md
           - reference/scheduling.md
           - reference/speculation.md
           - reference/placement-groups.md
@@ -252,7 +278,6 @@ nav:
           - reference/environment.md
       - Commands:
           - reference/cli.md
-          - reference/commands.md
           - reference/ray-commands.md
           - reference/inspection.md
           - reference/debugger.md

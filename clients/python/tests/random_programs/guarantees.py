@@ -29,12 +29,12 @@ class Rule:
 # docs/python/errors.md and docs/python/tasks.md
 RAISES = Rule("the task raises", (IntendedError,), needs_loss=False)
 CANCELLED = Rule("the task was cancelled", (exceptions.TaskCancelledError,), needs_loss=False)
-# docs/clusters/failures.md, "When something is lost"
+# docs/reference/guarantees.md, "When something is lost"
 NO_RETRIES = Rule(
     "the task has no retries", (exceptions.NodeDiedError, exceptions.WorkerCrashedError, exceptions.ObjectLostError)
 )
 NO_RESTARTS = Rule("the actor has no restarts", (exceptions.ActorDiedError, exceptions.ObjectLostError))
-# docs/clusters/failures.md, "What a lost node has owned"
+# docs/reference/guarantees.md, "What a lost node has owned"
 LARGE_PUT = Rule("a large put is lost with its owner", (exceptions.ObjectLostError,))
 FREED_ARGUMENT = Rule("a task whose argument was freed is lost with its owner", (exceptions.ObjectLostError,))
 

@@ -47,7 +47,7 @@ writes the page.
 **Differs** means that the test passes, but the outcome is not the same as in Ray. The row says how it differs.
 **Missing** means that Mobula lacks the behaviour, and the test is expected to fail.
 
-Further tests check the rules of [What survives a failure](../../../../docs/clusters/failures.md):
+Further tests check the rules of [Guarantees after a failure](../../../../docs/reference/guarantees.md):
 
 * [killed, paused and unreachable members](../../../../tests/integration/cluster_loss_test.go), also
   [under load](../../../../tests/integration/cluster_storm_test.go), \
