@@ -14,3 +14,23 @@ class TooManyErroredRowsError(RuntimeError):
 
 class MissingColumnError(ValueError):
     """The program names a column that the rows lack. This is never taken for a bad row."""
+
+
+class StreamError(RuntimeError):
+    """A stream cannot continue without losing or repeating messages."""
+
+
+class MessagesExpiredError(StreamError):
+    """The source has deleted messages that the stream has not read."""
+
+
+class StreamTakenOverError(StreamError):
+    """A later run has opened the stream's checkpoint, so this run can commit nothing more."""
+
+
+class StreamMismatchError(StreamError):
+    """The stored position does not fit the source, or a later version of Mobula has written it."""
+
+
+class StreamCorruptError(StreamError):
+    """The file with the stream's position is truncated or corrupt."""
