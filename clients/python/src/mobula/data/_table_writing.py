@@ -94,7 +94,7 @@ class TableWriting(Writing):
             raise TypeError(f"keep_missing_columns must be True or False, not {keeps!r}")
         removal = None if overwrite_filter is None else _removal(overwrite_filter, is_case_sensitive)
         compute = Compute.of("WriteIceberg", options, writes=True)
-        table = _existing_iceberg_table(table_identifier, catalog_kwargs)
+        table = existing_iceberg_table("write_iceberg", table_identifier, catalog_kwargs)
         keys = upsert_keys(table, further.get("join_cols"), is_case_sensitive) if chosen == SaveMode.UPSERT else ()
         branch = further.get("branch") or "main"
         change = Change(chosen, branch, snapshot_properties or {}, removal, keys, warns=bool(keys) and keeps is None)
@@ -201,14 +201,15 @@ class TableWriting(Writing):
         self._write_table(TableSink("Lance", chosen, transaction, min(min_rows_per_file, max_rows_per_file)), options)
 
 
-def _existing_iceberg_table(identifier: str, catalog_options: Mapping[str, object] | None) -> Any:
+def existing_iceberg_table(writer: str, identifier: str, catalog_options: Mapping[str, object] | None) -> Any:
+    """Loads the table of a writer. If it is missing, the error says how to create it."""
     from pyiceberg.exceptions import NoSuchTableError
 
     try:
         return load_table(identifier, catalog_options)
     except NoSuchTableError as error:
         raise NoSuchTableError(
-            f"write_iceberg needs an existing table, and the catalog has no table {identifier!r}. Create it first "
+            f"{writer} needs an existing table, and the catalog has no table {identifier!r}. Create it first "
             f"with PyIceberg, as in catalog.create_table({identifier!r}, dataset.schema().base_schema)"
         ) from error
 

@@ -22,6 +22,7 @@ from mobula.data._io.table_formats import delta_versions, schemas
 from mobula.data._io.table_formats.delta_files import DeltaFolder
 from mobula.data._io.table_formats.delta_parquet import FileWriter, WrittenFile, partition_value
 from mobula.data._io.table_formats.delta_versions import DeltaState
+from mobula.data._io.table_formats.numbered import AppendNumber
 from mobula.data._io.table_formats.sink import Writer
 from mobula.data._io.table_formats.versions import READ_AGAIN, TableRead, attempts, deleted_file, reads_of
 from mobula.data._lazy import pa, pc
@@ -37,7 +38,8 @@ _WRITE_ID = "mobulaWriteId"
 class DeltaTransaction:
     """Creates a table, replaces its rows, or adds rows to it.
 
-    ``labels`` name and describe a new table. ``reads`` are the tables from which the rows come.
+    ``labels`` name and describe a new table. ``reads`` are the tables from which the rows come. An append with a
+    ``number`` takes effect at most once.
     """
 
     def __init__(
@@ -48,7 +50,9 @@ class DeltaTransaction:
         adds_columns: bool,
         labels: Mapping[str, Any],
         reads: Iterable[TableRead],
+        number: AppendNumber | None = None,
     ) -> None:
+        self._number = number
         self._folder = folder
         self._mode = mode
         self._chosen_partitions = list(partition_by)
@@ -171,6 +175,8 @@ class DeltaTransaction:
                 table = self._folder.latest()
                 if table and self._mode == SaveMode.APPEND and not files:
                     return
+                if self._number and not self._number.is_due(self._number.in_delta(table)):
+                    return
                 self._check_concurrent_changes(table)
                 fits = self._fits(table, files)
                 version = table.version() + 1 if table else 0
@@ -238,12 +244,17 @@ class DeltaTransaction:
     def _properties(self, table: Any) -> Any:
         """Returns the commit's properties.
 
-        deltalake may retry only an append to an existing table. It would not notice all conflicts of other commits.
+        deltalake may retry only an append to an existing table, without a number. It would not notice all conflicts of
+        other commits.
         """
-        from deltalake import CommitProperties
+        from deltalake import CommitProperties, Transaction
 
-        retries = None if table and self._mode == SaveMode.APPEND else 0
-        return CommitProperties(custom_metadata={_WRITE_ID: self._id}, max_commit_retries=retries)
+        number = self._number
+        return CommitProperties(
+            custom_metadata={_WRITE_ID: self._id},
+            max_commit_retries=None if table and self._mode == SaveMode.APPEND and not number else 0,
+            app_transactions=[Transaction(number.writer, number.number)] if number else None,
+        )
 
     def _add(self, table: Any, files: Sequence[WrittenFile]) -> None:
         import deltalake

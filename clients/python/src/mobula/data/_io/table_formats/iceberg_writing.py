@@ -27,6 +27,7 @@ from mobula.data._io.table_formats.iceberg_filters import planned_files, to_pred
 from mobula.data._io.table_formats.iceberg_reading import FileReader, without_history
 from mobula.data._io.table_formats.iceberg_schemas import arrow_schema, holds_files, is_stable, with_current_names
 from mobula.data._io.table_formats.iceberg_versions import IcebergState, conflict
+from mobula.data._io.table_formats.numbered import AppendNumber
 from mobula.data._io.table_formats.sink import Runner, Writer, results_of
 from mobula.data._io.table_formats.versions import TableRead, attempts, deleted_file
 from mobula.data._lazy import pa
@@ -36,7 +37,8 @@ from mobula.data._lazy import pa
 class Change:
     """What a write does to a table. An overwrite without a ``removal`` removes all rows. An upsert has ``keys``.
 
-    With ``warns``, an upsert warns if it erases values in columns that its rows lack.
+    With ``warns``, an upsert warns if it erases values in columns that its rows lack. An append with a ``number``
+    takes effect at most once.
     """
 
     mode: SaveMode
@@ -45,6 +47,7 @@ class Change:
     removal: Removal | None = None
     keys: Sequence[str] = ()
     warns: bool = False
+    number: AppendNumber | None = None
 
 
 def upsert_keys(table: Any, names: str | Sequence[str] | None, is_case_sensitive: bool) -> list[str]:
@@ -126,6 +129,8 @@ class IcebergTransaction:
             self._table.refresh()  # It raises ValueError if the table was dropped and created again.
             if snapshot_id is not None and self._table.snapshot_by_id(snapshot_id) is not None:
                 break  # A catalog may report a conflict for a commit that has succeeded, if it repeats a request.
+            if change.number and not change.number.is_due(change.number.in_iceberg(self._table)):
+                break
             before = self._table.metadata
             transaction, snapshot_id = self._prepare(files, removal, given)
             try:
@@ -161,6 +166,8 @@ class IcebergTransaction:
             removed = [task.file for task in self._tasks(head, None).values()]
         if not added and not removed:
             return transaction, None
+        if change.number:  # If another run commits the number first, it moves the branch, and this commit fails.
+            transaction.set_properties({change.number.writer: str(change.number.number)})
         update = transaction.update_snapshot(dict(change.properties), change.branch)
         with update.fast_append() if change.mode == SaveMode.APPEND else update.overwrite() as snapshot:
             if change.mode != SaveMode.APPEND:
