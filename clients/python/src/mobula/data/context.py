@@ -8,7 +8,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, ClassVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, cast
 
 from mobula._library_api.calls import check_task
 from mobula._library_api.dataset_checkpoints import DatasetCheckpointConfig
@@ -17,6 +17,9 @@ from mobula._library_api.storage import TRANSIENT_ERRORS
 from mobula.data import _variables
 from mobula.data._settings import AutoscalingConfig, Settings, ShuffleStrategy, takes_settings
 from mobula.data.checkpoint import CheckpointConfig
+
+if TYPE_CHECKING:
+    from mobula.data._engine.series import Series
 
 __all__ = ["AutoscalingConfig", "ShuffleStrategy", "DataContext", "ExecutionOptions", "ExecutionResources"]
 
@@ -155,6 +158,8 @@ class DataContext(Settings):
     _current: ClassVar[DataContext | None] = None
     # If an iterator tracks its position, this has the epoch and a seed for its operators. It is not a field.
     _epoch = cast("tuple[int, str] | None", None)
+    # If the dataset is a batch of a stream, this has what its batches share. It is not a field.
+    _series = cast("Series | None", None)
 
     def __setattr__(self, name: str, value: object) -> None:
         if name == "checkpoint_config":

@@ -10,12 +10,19 @@ from mobula.data._errors import (
     StreamMismatchError,
     StreamTakenOverError,
 )
+from mobula.data._streaming.file_sink import ParquetSink
 from mobula.data._streaming.progress import Progress
 from mobula.data._streaming.source import StreamSource
+from mobula.data._streaming.stream import Stream
+from mobula.data._streaming.table_sinks import DeltaSink, IcebergSink
 
 __all__ = [
+    "DeltaSink",
+    "IcebergSink",
     "MessagesExpiredError",
+    "ParquetSink",
     "Progress",
+    "Stream",
     "StreamCorruptError",
     "StreamError",
     "StreamMismatchError",

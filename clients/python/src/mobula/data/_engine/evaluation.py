@@ -89,6 +89,8 @@ class _Generate(Producer):
         self.inputs = (source,)
         self._generated = generated
         self.varies = any(each.seeds.vary for each in generated)
+        # Seeded values, including the numbers of rows, would start again in each batch.
+        self.is_streamable = not any(each.seeds.is_given for each in generated)
 
     def work(self, run: Run) -> Iterator[Work]:
         makers = {each.name: partial(each.make, each.seeds.draw(run.epoch)) for each in self._generated}

@@ -347,6 +347,8 @@ class Sort(ByKey):
 class Repartition(Producer):
     """The same rows in a given number of blocks."""
 
+    is_streamable = True
+
     def __init__(self, source: Node, blocks: int) -> None:
         self.name = f"Repartition({blocks})"
         self.inputs = (source,)

@@ -26,7 +26,7 @@ class Node:
     """An operator with its inputs.
 
     ``varies`` is true if it is meant to give different rows or a different order in each run. ``has_stage`` is true if
-    tasks run under its name.
+    tasks run under its name. ``is_streamable`` is true if it can be applied to each batch of a stream separately.
     """
 
     name: str
@@ -34,6 +34,7 @@ class Node:
     compute: Compute = DEFAULT
     varies = False
     has_stage = False
+    is_streamable = False
 
     def parts(self, run: Run) -> Iterator[Part]:
         """Yields the node's output as stored blocks."""
@@ -185,6 +186,7 @@ class Map(Node):
     """
 
     has_stage = True
+    is_streamable = True
 
     def __init__(self, source: Node, steps: Sequence[Step], compute: Compute = DEFAULT, *, whole: bool = False) -> None:
         self.name = "->".join(step.name for step in steps if step.name)
@@ -351,6 +353,8 @@ def _zip(left: Part, right: Sequence[Part]) -> Iterator[Block]:
 
 class Rebatch(Producer):
     """The same rows in blocks of a given length."""
+
+    is_streamable = True
 
     def __init__(self, source: Node, block_rows: int) -> None:
         self.name = f"Repartition({block_rows} rows)"

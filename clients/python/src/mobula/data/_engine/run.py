@@ -25,7 +25,7 @@ from mobula.data._engine.speculation import BLOCKS_MAX, FULL_BLOCKS_MAX, extra_a
 from mobula.data._engine.stats import RunStats
 from mobula.data._engine.task import Step, refusing_pickles
 from mobula.data._engine.workers import Pool, SpeculativeTasks, Tasks, Workers
-from mobula.data._errors import TooManyErroredRowsError
+from mobula.data._errors import StreamError, TooManyErroredRowsError
 from mobula.data._progress.monitor import Monitor
 from mobula.data.context import DataContext
 from mobula.exceptions import RayError
@@ -82,6 +82,7 @@ class Run:
         """Waits until the cluster has nodes for the operators. Raises ValueError if it can never have them."""
         self._session = session()
         self._context = context
+        self._series = context._series
         self._began = time.monotonic()
         self._errors = 0
         self._warned = False
@@ -102,7 +103,7 @@ class Run:
             raise
         self.cpus = growth.present.cpus
         self.stats = RunStats(self._budget_bytes())
-        self.progress = Monitor(context.enable_progress_bars)
+        self.progress = Monitor(context.enable_progress_bars, is_published=self._series is None)
         fitting = max(_BLOCK_BYTES_MIN, self.stats.budget_bytes // (4 * self.cpus))
         self.block_bytes = min(fitting, int(context.target_max_block_size or fitting))
 
@@ -141,8 +142,12 @@ class Run:
         """Returns the workers of a stage."""
         width = self._growth.present.width(compute)
         most = self._growth.possible.width(compute)
+        planned, steps = steps, self.bad_rows.steps(steps)
         steps = steps if self.allows_pickles else list(map(refusing_pickles, steps))
         if compute.pool:
+            self._balancer.pool_started(compute)
+            if self._series is not None and (kept := self._series.reuse(planned, width)) is not None:
+                return kept
             if most < compute.pool.min_size:
                 self._warn(
                     "%s runs in %d actors, not %d: there is no room for more with %s",
@@ -151,9 +156,11 @@ class Run:
                     compute.pool.min_size,
                     compute.needs(),
                 )
-            self._balancer.pool_started(compute)
             deaths_max = self._context.max_consecutive_actor_init_deaths
-            return Pool(name, steps, compute.options, compute.pool, width, deaths_max)
+            pool = Pool(name, steps, compute.options, compute.pool, width, deaths_max)
+            if self._series is not None:
+                self._series.add(planned, width, pool)
+            return pool
         if attempts := extra_attempts(self._context.speculative_attempts, steps, compute):
             return SpeculativeTasks(name, steps, compute.options, width, cpus, attempts)
         return Tasks(name, steps, compute.options, width, cpus)
@@ -232,7 +239,7 @@ class Run:
 
     def tolerates(self, name: str, error: Exception) -> bool:
         """Counts the error of a task, and reports whether the run continues without the task's remaining rows."""
-        if isinstance(error, TooManyErroredRowsError):
+        if isinstance(error, TooManyErroredRowsError | StreamError):
             return False
         self._errors += 1
         if 0 <= self._context.max_errored_blocks < self._errors:
@@ -241,11 +248,13 @@ class Run:
         return True
 
     def release(self, workers: Workers, at_once: bool) -> None:
-        """Stops the workers.
+        """Stops the workers, unless a stream keeps them for its next batch.
 
         It does nothing if the session has ended, because the workers ended with it. An iterator may be dropped that
         late.
         """
+        if self._series is not None and self._series.take_back(workers, has_failed=at_once):
+            return
         if process.session is successor(self._session):
             with contextlib.suppress(RayError):
                 workers.close(at_once)
@@ -265,6 +274,8 @@ class Run:
         self.stats.errored_rows = self.bad_rows.count
         self.stats.errored_tasks = self._errors
         self.stats.wall_s = time.monotonic() - self._began
+        if self._series is not None:
+            self._series.note(self.stats)
         if self._context.enable_auto_log_stats:
             print(self.stats, file=sys.stderr)
         if error is None:

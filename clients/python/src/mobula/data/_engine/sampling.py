@@ -69,6 +69,7 @@ class Seeds:
         self._seed = config.seed
         self._purpose = purpose
         self._runs = 0
+        self.is_given = config.seed is not None
         self.vary = config.seed is None or config.reseed_after_execution
 
     def draw(self, epoch: Epoch | None = None) -> int:
@@ -101,6 +102,7 @@ class Sample(_Random, Producer):
         super().__init__(source, seed)
         self.name = f"RandomSample({fraction:g})"
         self._fraction = fraction
+        self.is_streamable = not self._seeds.is_given  # A seed would choose the same positions in each batch.
 
     def planned_total(self, run: Run) -> Total | None:
         total = self.inputs[0].total(run)
@@ -172,6 +174,7 @@ class ShuffleBatches(_Random, Producer):
     """Orders the rows of each batch by their random numbers. Without a size, each block is a batch."""
 
     name = "ShuffleBatches"
+    is_streamable = True
 
     def __init__(self, source: Node, seed: Seed, size: int | None, compute: Compute) -> None:
         super().__init__(source, seed)

@@ -101,11 +101,10 @@ class Stage:
         self._returned = self._too_large = 0  # The tasks that have returned their blocks, and those that had too many.
         gives_results = any(step.prepare for step in steps) and not any(step.summarizes for step in steps)
         self._schemas = SchemaCheck(name) if run.enforces_schemas and gives_results else None
-        steps = run.bad_rows.steps(steps)
         self.cpu_policy = run.cpu_policy(compute)
         self.workers = run.workers(name, steps, compute, self.cpu_policy)
         self.share_width = self.workers.size_max  # Its size, ignoring workers moved between stages.
-        self.progress = run.progress.track(self.stats, steps, forecast)
+        self.progress = run.progress.track(self.stats, run.bad_rows.steps(steps), forecast)
         run.stages.append(self)
 
     def parts(self, work: Iterator[Sequence[Work]]) -> Iterator[Part]:

@@ -294,6 +294,11 @@ class Pool:
     def width(self) -> int:
         return self.size_max * self._depth
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no actor has a call."""
+        return not any(member.running for member in self._members)
+
     def resize(self, size_max: int) -> None:
         self.size_max = min(size_max, self._size_limit or size_max)
         self._members.sort(key=lambda member: (member.preparing is not None, not member.running))

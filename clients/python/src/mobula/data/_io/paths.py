@@ -154,7 +154,7 @@ def find(
             files.append(File(store, path, info.size))
         elif below is not None:
             for file in below:
-                if not any(map(_is_hidden, file.path[len(path) :].split("/"))):
+                if not any(map(is_hidden, file.path[len(path) :].split("/"))):
                     (files if extensions is None or has_extension(file.path, extensions) else others).append(file)
         elif store.is_local and (matches := sorted(filter(os.path.exists, glob.glob(path, recursive=True)))):
             matched = find([(store, os.path.abspath(match)) for match in matches], extensions, ignore_missing, others)
@@ -186,7 +186,7 @@ def check_shared(files: Sequence[File]) -> None:
         raise FileNotFoundError(f"the cluster at {gateway()} does not have this machine's file {path}. {_SHARE}")
 
 
-def _is_hidden(name: str) -> bool:
+def is_hidden(name: str) -> bool:
     """Reports whether a file is one that tools leave beside data, such as .DS_Store, _SUCCESS or __MACOSX."""
     return name.startswith(".") or (name.startswith("_") and "=" not in name)
 

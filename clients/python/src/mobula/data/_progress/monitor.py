@@ -35,7 +35,7 @@ class Monitor:
             be compared.
     """
 
-    def __init__(self, is_shown: bool) -> None:
+    def __init__(self, is_shown: bool, *, is_published: bool = True) -> None:
         self.name: str | None = None
         self.planned: Sequence[str] = ()
         self.last_node: object = None
@@ -47,7 +47,7 @@ class Monitor:
         self._prefix = f"{os.urandom(8).hex()}/"
         self._numbers = itertools.count()
         self._inbox = Inbox(self._session, self._prefix)
-        self._status = StatusPublisher("data", self._describe, rows="operators")
+        self._status = StatusPublisher("data", self._describe if is_published else dict, rows="operators")
         self._closed = threading.Event()
         self._lock = threading.RLock()  # guards the display; a finalizer may close the run on the thread that draws
         self._display = displays.choose() if is_shown else None
