@@ -98,8 +98,8 @@ func checkLabels(labels map[string]string) error {
 	return nil
 }
 
-// memoryMonitor returns the memory threshold above which workers are killed, and the retries of their tasks. The
-// configuration takes precedence over Mobula's and Ray's environment variables.
+// memoryMonitor returns the memory threshold above which workers are killed, the policy that chooses them, and the
+// retries of their tasks. The configuration takes precedence over Mobula's and Ray's environment variables.
 func (a *Agent) memoryMonitor() (oom.Config, error) {
 	m := oom.Config{Threshold: a.cfg.MemoryThreshold}
 	for _, name := range []string{"MOBULA_MEMORY_THRESHOLD", "RAY_memory_usage_threshold"} {
@@ -115,6 +115,13 @@ func (a *Agent) memoryMonitor() (oom.Config, error) {
 	}
 	if os.Getenv("RAY_memory_monitor_refresh_ms") == "0" {
 		m.Threshold = 1
+	}
+	switch policy := os.Getenv("MOBULA_MEMORY_POLICY"); policy {
+	case "", "default":
+	case "retriable-first":
+		m.RetriableFirst = true
+	default:
+		return m, fmt.Errorf("MOBULA_MEMORY_POLICY=%q: want default or retriable-first", policy)
 	}
 	if text := os.Getenv("RAY_task_oom_retries"); text != "" {
 		if retries, err := strconv.ParseInt(text, 10, 32); err == nil {

@@ -63,6 +63,19 @@ func TestTheThresholdOfTheMemoryIsTheConfigurationsOrAVariables(t *testing.T) {
 	}
 }
 
+func TestAVariableSetsThePolicyOfTheMemoryMonitor(t *testing.T) { //nolint:paralleltest // It sets a variable.
+	for text, want := range map[string]bool{"": false, "default": false, "retriable-first": true} {
+		t.Setenv("MOBULA_MEMORY_POLICY", text)
+		if m, err := newTestHead(Config{}).memoryMonitor(); err != nil || m.RetriableFirst != want {
+			t.Errorf("%q: got %+v and the error %v", text, m, err)
+		}
+	}
+	t.Setenv("MOBULA_MEMORY_POLICY", "newest")
+	if _, err := newTestHead(Config{}).memoryMonitor(); err == nil {
+		t.Error("an unknown policy is accepted")
+	}
+}
+
 func TestAVariableSetsTheRetriesAfterAKillForMemory(t *testing.T) { //nolint:paralleltest // It sets a variable.
 	for text, want := range map[string]int{"": 8, "0": 0, "3": 3, "-1": -1, "many": 8, "4294967296": 8} {
 		t.Setenv("RAY_task_oom_retries", text)

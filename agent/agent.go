@@ -434,6 +434,7 @@ func (a *Agent) openNode(ctx context.Context, capacity capacity) error {
 		GPUMonitor:       capacity.gpuMonitor,
 		JobBytes:         a.cfg.Limits.JobBytes,
 		JobTasks:         a.cfg.Limits.JobTasks,
+		RemovedGroups:    a.cfg.Limits.RemovedGroups,
 	}
 	cfg.Scheduler.MaxWorkers = a.cfg.Limits.MaxWorkers
 	cfg.CollectHandles = true

@@ -13,8 +13,8 @@ import (
 // threads.
 const workersMax = 1 << 20
 
-// Limits are the limits for which work may wait. A zero field takes its value from its environment variable, or else
-// has its default.
+// Limits are the limits that a user may change. A zero field takes its value from its environment variable, or else has
+// its default.
 type Limits struct {
 	// JobBytes is each job's budget for the specs of tasks and for inline values. Its variable is MOBULA_JOB_BYTES.
 	JobBytes uint64
@@ -22,6 +22,9 @@ type Limits struct {
 	JobTasks int
 	// MaxWorkers limits the workers that are not blocked in a get. Its variable is MOBULA_MAX_WORKERS.
 	MaxWorkers int
+	// RemovedGroups limits the removed placement groups that are listed until their jobs end. Its variable is
+	// MOBULA_REMOVED_GROUPS.
+	RemovedGroups int
 }
 
 // withEnvironment fills in the zero fields from the environment, and validates the result.
@@ -38,9 +41,9 @@ func (l Limits) withEnvironment() (Limits, error) {
 		flag, variable string
 		most           int
 	}{
-		{&l.JobTasks, "--job-tasks", "MOBULA_JOB_TASKS", 1 << 30}, {
-			&l.MaxWorkers, "--max-workers", "MOBULA_MAX_WORKERS", workersMax,
-		},
+		{&l.JobTasks, "--job-tasks", "MOBULA_JOB_TASKS", 1 << 30},
+		{&l.MaxWorkers, "--max-workers", "MOBULA_MAX_WORKERS", workersMax},
+		{&l.RemovedGroups, "RemovedGroups", "MOBULA_REMOVED_GROUPS", 1 << 30}, // It has no flag.
 	} {
 		source, text := c.flag, strconv.Itoa(*c.field)
 		if *c.field == 0 {

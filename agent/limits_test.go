@@ -9,7 +9,8 @@ func TestAFlagOverridesTheVariableOfItsLimit(t *testing.T) {
 	t.Setenv("MOBULA_JOB_BYTES", "2MiB")
 	t.Setenv("MOBULA_JOB_TASKS", "3")
 	t.Setenv("MOBULA_MAX_WORKERS", "4")
-	for given, want := range map[Limits]Limits{{}: {2 << 20, 3, 4}, {5, 6, 7}: {5, 6, 7}} {
+	t.Setenv("MOBULA_REMOVED_GROUPS", "9")
+	for given, want := range map[Limits]Limits{{}: {2 << 20, 3, 4, 9}, {5, 6, 7, 8}: {5, 6, 7, 8}} {
 		if got, err := given.withEnvironment(); got != want || err != nil {
 			t.Errorf("%+v has become %+v, error %v", given, got, err)
 		}
@@ -19,6 +20,7 @@ func TestAFlagOverridesTheVariableOfItsLimit(t *testing.T) {
 func TestAnInvalidLimitIsRefusedByName(t *testing.T) {
 	for name, text := range map[string]string{
 		"MOBULA_JOB_BYTES": "much", "MOBULA_JOB_TASKS": "-1", "MOBULA_MAX_WORKERS": "9999999",
+		"MOBULA_REMOVED_GROUPS": "all",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, text)

@@ -1,6 +1,7 @@
 package execution
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -44,8 +45,8 @@ const (
 	bundlesMax    = 1 << 14 // limits.md: groupBundles
 )
 
-// removedOfJobsMax limits the removed groups that are listed until their jobs end.
-const removedOfJobsMax = 10_000 // limits.md: removedGroupsOfJobs
+// defaultRemovedGroups is the default of kernel.Config.RemovedGroups.
+const defaultRemovedGroups = 10_000 // limits.md: removedGroupsOfJobs
 
 // groupBytesMax limits the request for a group. The group's description must fit into a frame together with the node of
 // each bundle, which takes 18 bytes.
@@ -215,9 +216,10 @@ func (gt *GroupTable) Stop(p *kernel.Group) {
 }
 
 // keepUntilJobEnds keeps a removed group for its job's listings. A job may run for months, so only the last
-// removedOfJobsMax are kept.
+// Config.RemovedGroups are kept.
 func (gt *GroupTable) keepUntilJobEnds(p *kernel.Group) {
-	if gt.removedOfJobs = append(gt.removedOfJobs, p.ID); len(gt.removedOfJobs) > removedOfJobsMax {
+	gt.removedOfJobs = append(gt.removedOfJobs, p.ID)
+	if len(gt.removedOfJobs) > cmp.Or(gt.Config.RemovedGroups, defaultRemovedGroups) {
 		if oldest := gt.byID[gt.removedOfJobs[0]]; oldest != nil && oldest.Removed {
 			delete(gt.byID, oldest.ID)
 		}

@@ -175,10 +175,24 @@ func TestGroupsEndWithTheirJobUnlessTheyAreDetached(t *testing.T) {
 
 func TestALongJobKeepsOnlyItsLatestRemovedGroups(t *testing.T) {
 	t.Parallel()
+	keepsRemovedGroups(t, 0, 10_000)
+}
+
+func TestTheLimitOnRemovedGroupsCanBeRaised(t *testing.T) {
+	t.Parallel()
+	keepsRemovedGroups(t, 10_001, 10_001)
+}
+
+// keepsRemovedGroups checks that a node with a configured limit lists exactly so many removed groups.
+func keepsRemovedGroups(t *testing.T, configured int, kept uint32) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		d := nodetest.Open(t, nodetest.FourCPUs).Driver()
+		d := nodetest.Open(t, func(c *kernel.Config) {
+			nodetest.FourCPUs(c)
+			c.RemovedGroups = configured
+		}).Driver()
 		var ids [][]byte
-		for i := range uint32(10_001) {
+		for i := range kept + 1 {
 			gid, e := d.Group(1, func(q *mobulav1.CreatePlacementGroup) {
 				binary.BigEndian.PutUint32(q.GetPlacementGroupId()[12:], i)
 			}, 1)

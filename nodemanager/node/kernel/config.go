@@ -79,6 +79,8 @@ type Config struct {
 	JobBytes uint64
 	// JobTasks bounds the unfinished tasks of a job; 0 is 4 million.
 	JobTasks int
+	// RemovedGroups bounds the removed placement groups that are listed until their jobs end; 0 is 10,000.
+	RemovedGroups int
 	// StoreBytes is the capacity of the object store; 0 is 30 % of the memory.
 	StoreBytes uint64
 	// SpillDir is where values are spilled when the store is full; "" disables spilling. SpillBytes limits the spilled

@@ -158,6 +158,40 @@ func TestAnActorWithinItsRequestIsKilledOnlyOnceBesideALeak(t *testing.T) {
 	}
 }
 
+func TestThePolicyDecidesBetweenALargeActorAndASmallRetriableTask(t *testing.T) {
+	t.Parallel()
+	for name, retriableFirst := range map[string]bool{"default": false, "retriable first": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				m := &nodetest.FakeMemory{}
+				w := nodetest.Open(t, func(c *kernel.Config) {
+					c.Memory = oom.Config{Interval: time.Millisecond, Source: m, RetriableFirst: retriableFirst}
+				})
+				d, actor := w.PythonDriver()
+				d.ExpectCallRuns(d.Submit(d.Template(nodetest.AnActor, nodetest.InPython)), actor)
+				c := d.Submit(d.Template(nodetest.AFunction, nodetest.InPython,
+					nodetest.Options(func(o *mobulav1.Options) { o.MaxRetries = new(int32(1)) })))
+				task := w.PythonWorker()
+				task.Executes(c)
+				m.SetWorker(actor, 30<<30)
+				m.SetWorker(task, 1<<30)
+				m.Set(96 << 30)
+				killed, spared := actor, task
+				if retriableFirst {
+					killed, spared = task, actor
+				}
+				if cause := killed.Order(); cause != string(workerpool.CauseMemory) {
+					t.Errorf("the worker is killed because %s", cause)
+				}
+				m.Set(10 << 30)
+				time.Sleep(100 * time.Millisecond)
+				spared.Silence()
+			})
+		})
+	}
+}
+
 func TestAnIdleWorkerIsKilledInsteadOfAnActor(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -9,6 +9,8 @@
 //     rules 2 to 4, so that small workers are not killed again and again beside a large one.
 //  6. If an earlier kill of an actor, or of work within its request, has spared a worker above its request in vain,
 //     that worker is killed instead, whatever its size. This rule overrides rules 2 to 4 too. See replaces.
+//
+// ChooseRetriableFirst is a simpler policy that a node may use instead.
 package victim
 
 import (
@@ -105,9 +107,7 @@ func (w *Worker) replaces(chosen *Worker, need uint64) bool {
 // Choose returns the busy worker to kill, or nil if killing the idle workers is enough or no worker is busy. The caller
 // kills all idle workers in either case. Among equal workers, the order of the list decides.
 func Choose(s Shortage, workers []*Worker) *Worker {
-	need := s.need()
-	need -= min(need, sum(filter(workers, func(w *Worker) bool { return w.Idle })))
-	busy := filter(workers, func(w *Worker) bool { return !w.Idle })
+	need, busy := afterIdle(s, workers)
 	if need == 0 || len(busy) == 0 {
 		return nil
 	}
@@ -139,6 +139,26 @@ func Choose(s Shortage, workers []*Worker) *Worker {
 	return chosen
 }
 
+// ChooseRetriableFirst is like Choose, but kills work that cannot be retried only if there is no retriable work. It
+// ignores requests and earlier kills, so it may kill many small workers beside a leak.
+func ChooseRetriableFirst(s Shortage, workers []*Worker) *Worker {
+	need, busy := afterIdle(s, workers)
+	if need == 0 || len(busy) == 0 {
+		return nil
+	}
+	if retriable := filter(busy, func(w *Worker) bool { return w.Retriable }); len(retriable) > 0 {
+		return leastLoss(retriable)
+	}
+	return leastLoss(busy)
+}
+
+// afterIdle returns how many bytes must still be freed once the idle workers are killed, and the other workers.
+func afterIdle(s Shortage, workers []*Worker) (need uint64, busy []*Worker) {
+	need = s.need()
+	need -= min(need, sum(filter(workers, func(w *Worker) bool { return w.Idle })))
+	return need, filter(workers, func(w *Worker) bool { return !w.Idle })
+}
+
 // likeliestLeak returns the worker that has grown the most since it was first spared. If none has gained leakMin, it
 // returns the worker that most exceeds its request.
 func likeliestLeak(workers []*Worker) *Worker {
@@ -155,9 +175,9 @@ func likeliestLeak(workers []*Worker) *Worker {
 	return best(workers, (*Worker).excess)
 }
 
-// leastLoss chooses among retriable workers. It takes the job whose workers use the most memory, and in that job the
-// worker that started last, because it loses the least work. It passes over workers that have less than half as much as
-// the job's largest, because killing them would free little.
+// leastLoss chooses among busy workers. It takes the job whose workers use the most memory, and in that job the worker
+// that started last, because it loses the least work. It passes over workers that have less than half as much as the
+// job's largest, because killing them would free little.
 func leastLoss(workers []*Worker) *Worker {
 	byJob := make(map[id.Job]int64)
 	for _, w := range workers {

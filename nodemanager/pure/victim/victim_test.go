@@ -71,6 +71,27 @@ func TestTheRulesChooseTheRightVictim(t *testing.T) {
 	}
 }
 
+func TestRetriableFirstSparesOtherWorkWhileThereIsRetriableWork(t *testing.T) {
+	t.Parallel()
+	type list = []*Worker
+	small := &Worker{Bytes: 27 * mib, Retriable: true}
+	for _, c := range []struct {
+		name    string
+		workers list
+		want    int
+	}{
+		{"no workers", nil, -1},
+		{"an idle worker is enough", list{{Bytes: 4 * gib, Idle: true}, small}, -1},
+		{"retriable work that is too small", list{{Bytes: 4 * gib}, small}, 1},
+		{"also beside a worker that grows", list{{Bytes: 20 * gib, Spared: sparedBySmall(9, gib)}, small}, 1},
+		{"otherwise the newest large worker", list{{Bytes: 9 * gib}, {Bytes: 5 * gib, Started: 1}, {Started: 2}}, 1},
+	} {
+		if got := slices.Index(c.workers, ChooseRetriableFirst(shortOf(gib), c.workers)); got != c.want {
+			t.Errorf("%s: worker %d is chosen, want %d", c.name, got, c.want)
+		}
+	}
+}
+
 // randomMix returns up to 20 workers whose sizes are spread evenly over the powers of two from 8 MiB to 16 GiB.
 func randomMix(r *rand.Rand) (workers []*Worker) {
 	size := func() uint64 { return (8*mib + r.Uint64N(8*mib)) << r.IntN(11) }

@@ -39,6 +39,8 @@ type Config struct {
 	// RetryDelay is the delay before the first such retry; 0 means one second. It doubles with each retry, up to a
 	// minute.
 	RetryDelay time.Duration
+	// RetriableFirst selects the policy victim.ChooseRetriableFirst instead of victim.Choose.
+	RetriableFirst bool
 	// Source reports the memory use; nil means the operating system.
 	Source Source
 }
@@ -181,7 +183,11 @@ func (m *Monitor) kill(s victim.Shortage, workers []*victim.Worker) {
 	}
 	m.killed = m.killed[:0]
 	m.history.Recall(workers, m.host.Now())
-	chosen := victim.Choose(s, workers)
+	choose := victim.Choose
+	if m.cfg.RetriableFirst {
+		choose = victim.ChooseRetriableFirst
+	}
+	chosen := choose(s, workers)
 	for _, w := range workers {
 		if w.Idle && m.host.Kill(w, "it was idle, and the node ran short of memory") {
 			m.killed = append(m.killed, w.ID)
