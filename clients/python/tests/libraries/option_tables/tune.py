@@ -245,6 +245,7 @@ TABLE = Table(
             "space metric mode points_to_evaluate n_initial_points random_state_seed gamma": Tested(
                 "test_the_options_of_hyperopt_change_its_suggestions"
             ),
+            "choice_indexes": Tested("test_an_integer_for_a_choice_of_hyperopt_is_an_index_on_request"),
         },
         "OptunaSearch": {
             "space metric mode sampler study_name storage seed": Tested("test_the_options_of_optuna_reach_its_study"),

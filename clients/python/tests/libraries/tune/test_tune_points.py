@@ -75,6 +75,23 @@ def test_a_point_sets_the_expressions_of_hyperopt_by_path_or_label(point, expect
     assert not capsys.readouterr().err
 
 
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({}, {"size": 1, "dropout": 1, "act": "tanh"}),
+        ({"choice_indexes": True}, {"size": 2, "dropout": 0.25, "act": "tanh"}),
+    ],
+)
+def test_an_integer_for_a_choice_of_hyperopt_is_an_index_on_request(options, expected):
+    space = {
+        "size": hp.choice("size", [1, 2, 3]),
+        "dropout": hp.choice("dropout", [0, hp.uniform("rate", 0, 0.5)]),
+        "act": hp.choice("act", ["relu", "tanh"]),
+    }
+    point = {"rate": 0.25, "size": 1, "dropout": 1, "act": "tanh"}
+    assert HyperOptSearch(space, "loss", "min", [point], **options).suggest("first") == expected
+
+
 def test_a_point_sets_the_lists_in_the_own_spaces_of_optuna():
     options = {"metric": "loss", "mode": "min", "points_to_evaluate": [{"w": [0.25]}]}
     assert OptunaSearch({"w": [FloatDistribution(0, 1)]}, **options).suggest("1") == {"w": [0.25]}

@@ -34,10 +34,11 @@ class Expressions:
         labels: Hyperopt's label for each name by which a point can set a parameter. A name is a label or a path.
     """
 
-    def __init__(self, space: Metrics, domain: Any) -> None:
+    def __init__(self, space: Metrics, domain: Any, *, indexes_first: bool) -> None:
         from hyperopt import pyll
 
         self._domain = domain
+        self._indexes_first = indexes_first
         self._choices = {
             label: node.pos_args[1:]
             for node in pyll.dfs(domain.expr)
@@ -72,10 +73,13 @@ class Expressions:
     def _set(self, given: Metrics, label: str, value: Any) -> None:
         if (options := self._choices.get(label)) is None:
             given[label] = value
-        elif (index := _points.find(map(_shape, options), value)) is not None:
+            return
+        is_index = isinstance(value, numbers.Integral) and 0 <= int(value) < len(options)
+        index = None if is_index and self._indexes_first else _points.find(map(_shape, options), value)
+        if index is not None:
             given[label] = index
             self._descend(given, options[index], value)
-        elif isinstance(value, numbers.Integral) and 0 <= int(value) < len(options):
+        elif is_index:
             given[label] = value
         else:
             raise ValueError(f"points_to_evaluate has {label}={value!r}, which is no value or index of that choice")

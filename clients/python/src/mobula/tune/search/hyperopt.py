@@ -49,8 +49,11 @@ class HyperOptSearch(Searcher):
         n_initial_points: the number of initial random trials.
         random_state_seed: a seed that makes the search reproducible.
         gamma: the share of trials that count as good.
+        choice_indexes: if it is True, a point's integer for an ``hp.choice`` is an index, even if the choice has that
+            integer as a value. It does not apply to ``tune.choice``.
     """
 
+    _choice_indexes = False  # A searcher that an earlier version has stored lacks it.
     _given: Metrics | None = None  # the experiment's space
 
     def __init__(
@@ -62,8 +65,11 @@ class HyperOptSearch(Searcher):
         n_initial_points: int = 20,
         random_state_seed: int | None = None,
         gamma: float = 0.25,
+        *,
+        choice_indexes: bool = False,
     ) -> None:
         super().__init__(metric, mode)
+        self._choice_indexes = choice_indexes
         self._own = space or {}
         self._axes = axes(self._own)
         self._points = _points.listed(points_to_evaluate)
@@ -121,7 +127,7 @@ class HyperOptSearch(Searcher):
             proposed.update({name: [value] for name, value in _points.proposal(point, named, self._axes).items()})
             _points.check(point, self._own, self._given or {})
             return named, others
-        expressions = _hyperopt_space.Expressions(self._own, domain)
+        expressions = _hyperopt_space.Expressions(self._own, domain, indexes_first=self._choice_indexes)
         _points.check(point, self._own, self._given or {}, own_names=expressions.labels)
         named, others = _points.split(point, expressions.labels)
         proposed.update(expressions.proposal(named, proposed, self._rng))
