@@ -64,6 +64,14 @@ def test_a_page_shows_medians_losses_and_failures(root: Path) -> None:
     assert {"Before", "| time | 8 s |", "After"} <= set((root / "README.md").read_text().splitlines())
 
 
+def test_a_table_shows_the_chosen_cases_under_their_labels(root: Path) -> None:
+    block = '<!-- bench one t columns=Ray cases="rate=The rate;time=The time" -->\n<!-- end bench -->\n'
+    (root / "README.md").write_text(block)
+    pages.write(root)
+    rows = [line for line in (root / "README.md").read_text().splitlines() if line.startswith("| ")]
+    assert rows == ["| Case | Ray |", "| The rate | 4,000/s |", "| The time | 8 s |"]
+
+
 @pytest.mark.parametrize("page", ["README.md", "tests/bench/results/one.md"])
 def test_an_edited_figure_is_reported(root: Path, page: str) -> None:
     (root / page).write_text((root / page).read_text().replace("8 s", "80 s"))
@@ -110,6 +118,7 @@ def test_updating_the_pages_refuses_other_arguments(other: str, capsys: pytest.C
         "<!-- bench one t-->",
         "<!-- bench one t pear=Ray -->",
         "<!-- bench one t Ray -->",
+        "<!-- bench one t cases=time -->",
         "<!-- bench one t peer=Ray peer=Dask -->",
         '<!-- bench one t columns="Ray -->',
     ],
@@ -122,7 +131,9 @@ def test_a_malformed_marker_is_refused(root: Path, start: str) -> None:
     assert (root / "README.md").read_text() == text
 
 
-@pytest.mark.parametrize("marker", ["typo t", "one typo", "one t peer=typo", "one t columns=Ray;typo"])
+@pytest.mark.parametrize(
+    "marker", ["typo t", "one typo", "one t peer=typo", "one t columns=Ray;typo", "one t cases=typo=A"]
+)
 def test_an_unknown_name_in_a_marker_is_reported(root: Path, marker: str) -> None:
     save(root / pages.RESULTS / "one.json", [replace(RESULT, failures=[])])
     (root / "README.md").write_text(f"<!-- bench {marker} -->\n<!-- end bench -->\n")
