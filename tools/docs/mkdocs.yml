@@ -330,6 +330,7 @@ nav:
           - internals/scaling.md
       - changelog.md
       - upgrading.md
+      - earlier-upgrades.md
   - Internals:
       - ARCHITECTURE.md
       - internals/node-manager.md
