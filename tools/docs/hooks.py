@@ -22,6 +22,7 @@ from xml.etree.ElementTree import Element
 from markdown import Extension, Markdown
 from markdown.treeprocessors import Treeprocessor
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.plugins import event_priority
 from mkdocs.structure.files import File, Files
 from mkdocs.structure.pages import Page
 
@@ -85,6 +86,7 @@ def on_config(config: MkDocsConfig) -> None:
     config.markdown_extensions.append(Links(config.extra["source_url"], config.extra["outside_pages"]))
 
 
+@event_priority(10)  # The plugin for redirects looks up its targets afterwards, at priority 0.
 def on_files(files: Files, config: MkDocsConfig) -> None:
     files.src_uris["README.md"].dest_uri = "contents.html"  # The repository's own README is the home page.
     for source, page in config.extra["outside_pages"].items():
