@@ -369,6 +369,14 @@ TABLE = Table(
         "Dataset.write_delta": {
             "mode partition_by schema_mode filesystem name description": Tested("test_options_of_write_delta")
         },
+        "ParquetSink DeltaSink IcebergSink": {"**options": Tested("test_the_sinks_hand_on_the_options_of_their_tasks")},
+        "ParquetSink DeltaSink": {"filesystem": Tested("test_a_bucket_has_each_batch_once_after_a_crash_and_a_race")},
+        "ParquetSink": {"schema compression": Tested("test_the_file_has_the_given_schema_and_compression")},
+        "DeltaSink": {
+            "partition_by schema_mode": Tested("test_the_options_of_a_delta_table_apply"),
+            "storage_options": Tested("test_a_bucket_has_each_batch_once_after_a_crash_and_a_race"),
+        },
+        "IcebergSink": {"catalog_kwargs": Tested("test_the_sinks_hand_on_the_options_of_their_tasks")},
         "read_iceberg": {
             "row_filter selected_fields snapshot_id scan_kwargs catalog_kwargs": Tested("test_options_of_read_iceberg")
         },
@@ -396,6 +404,27 @@ TABLE = Table(
                 "It only lets Ray plan a read, or read fewer rows and columns that later operators drop."
             ),
             "create_reader() prepare_read()": Refused(f"read_datasource({_WITH_HOOK}())"),
+        },
+        "Stream": {
+            "filesystem": Tested("test_a_position_of_files_in_format_1_continues"),
+            "max_batch_size": Tested("test_a_stream_continues_from_its_position_with_changed_code"),
+            "interval_s": Tested("test_a_running_stream_looks_for_files_at_its_interval_until_it_is_stopped"),
+            "batch_format": Tested("test_read_stream_hands_on_its_options_and_the_sink_gets_its_format"),
+        },
+        "Progress": {
+            "batch_id messages messages_per_s lag batch_s": Tested(
+                "test_a_stream_continues_from_its_position_with_changed_code"
+            ),
+            "errored_rows": Tested("test_bad_rows_are_left_out_up_to_the_limit_of_each_batch"),
+        },
+        "StreamSource": {
+            "available() read() _check_partitions() close()": Tested("test_a_source_gets_the_calls_of_its_hooks")
+        },
+        "Stream.run": {"until_caught_up": Tested("test_a_position_of_files_in_format_1_continues")},
+        "read_stream": {"**options": Tested("test_read_stream_hands_on_its_options_and_the_sink_gets_its_format")},
+        "read_new_files": {
+            "remembered_files": Tested("test_a_position_of_files_in_format_1_continues"),
+            "**options": Tested("test_read_new_files_chooses_files_and_hands_on_the_other_options"),
         },
         "ReadTask": {"schema": Hint("The blocks of the task have their own schema.")},
         "BlockMetadata": {

@@ -14,7 +14,7 @@ from mobula.data._streaming.progress import Progress, Rate
 from mobula.data._streaming.sink import BatchInfo, StreamSink
 from mobula.data.context import DataContext
 
-_BATCH_BYTES = 256 << 20
+_BATCH_BYTES = 256 << 20  # limits.md: dataStreamBytes
 """The output of its largest stage that a batch aims at, as far as the previous batch predicts it."""
 
 

@@ -29,7 +29,7 @@ from mobula.data.context import DataContext
 if TYPE_CHECKING:
     from mobula.data._dataset import Dataset
 
-_BATCH_BYTES_MAX = 256 << 20
+_BATCH_BYTES_MAX = 256 << 20  # limits.md: dataStreamBytes
 
 
 class _Listed(NamedTuple):
@@ -48,8 +48,8 @@ class FileFeed:
 
     name = "NewFiles"
     interval_s = 0.5
-    first_batch_size = 16
-    batch_size_max = 1_000
+    first_batch_size = 16  # limits.md: dataFirstFiles
+    batch_size_max = 1_000  # limits.md: dataStreamFiles
 
     def __init__(self, folder: Path, read: Callable[..., Dataset], remembered: int, options: Mapping[str, Any]) -> None:
         self._options = dict(options)
@@ -84,7 +84,8 @@ class FileFeed:
         return sorted(files)
 
     def cut(self, position: Mapping[str, Any], limit: int) -> Cut:
-        files = self._list()
+        if not (files := self._list()):  # The folder may only be unmounted, so its files do not count as deleted.
+            return Cut([], position, 0)
         recent = set(position["recent"])
         horizon = position["horizon"] and tuple(position["horizon"])
         others = [file for file in files if file.hash not in recent]

@@ -31,8 +31,8 @@ class OffsetFeed:
     """The `Feed` of a source with offsets."""
 
     interval_s = 0.05
-    first_batch_size = 1_000
-    batch_size_max = 100_000
+    first_batch_size = 1_000  # limits.md: dataFirstMessages
+    batch_size_max = 100_000  # limits.md: dataStreamMessages
 
     def __init__(self, source: StreamSource, compute: Compute) -> None:
         self.name = self.identity = source.get_name()
@@ -68,6 +68,7 @@ class OffsetFeed:
 
     def cut(self, position: Mapping[str, int], limit: int) -> Cut:
         available = self._available()
+        self._source._check_partitions(position)
         starts = {partition: position.get(partition, offsets.start) for partition, offsets in available.items()}
         for partition, start in starts.items():
             self._check_offset(partition, start, available[partition])
@@ -82,6 +83,7 @@ class OffsetFeed:
 
     def check(self, batch: Ranges) -> None:
         available = self._available()
+        self._source._check_partitions(batch)
         for partition in batch.keys() & available.keys():
             for offset in batch[partition]:
                 self._check_offset(partition, offset, available[partition])
@@ -104,6 +106,8 @@ def _shares(waiting: Mapping[str, int], limit: int) -> dict[str, int]:
 
 class _Messages(Source):
     """The messages of one batch."""
+
+    repeatable = False  # The compaction of a log removes messages, so a task that resumes must verify what it skips.
 
     def __init__(self, source: StreamSource, ranges: Ranges) -> None:
         self.name = f"Read{source.get_name()}"

@@ -14,6 +14,8 @@ from mobula.data._streaming.offsets import OffsetFeed
 from mobula.data._streaming.pipeline import Endless
 from mobula.data._streaming.source import StreamSource
 
+_REMEMBERED_FILES = 10_000  # limits.md: dataRememberedFiles
+
 
 def read_stream(source: StreamSource, **options: Unpack[ComputeOptions]) -> Dataset:
     """Returns the messages of a source as an endless dataset, which only a `streaming.Stream` can run.
@@ -44,7 +46,7 @@ def read_stream(source: StreamSource, **options: Unpack[ComputeOptions]) -> Data
 
 
 def read_new_files(
-    folder: Path, read: Callable[..., Dataset], *, remembered_files: int = 10_000, **options: object
+    folder: Path, read: Callable[..., Dataset], *, remembered_files: int = _REMEMBERED_FILES, **options: object
 ) -> Dataset:
     """Returns the present and future files of a folder as an endless dataset, which only a `streaming.Stream` can run.
 

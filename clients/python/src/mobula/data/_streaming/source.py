@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from mobula.data._blocks.formats import Batch
 
@@ -54,6 +54,9 @@ class StreamSource:
     def get_name(self) -> str:
         """Returns the name of the source, by default that of its class. A checkpoint refuses any other name."""
         return type(self).__name__
+
+    def _check_partitions(self, stored: Collection[str]) -> None:
+        """Raises StreamMismatchError if the position names replaced partitions. It is called after `available`."""
 
     def close(self) -> None:
         """Releases the driver's connections at the end of a run. Another run may use the source afterwards."""
