@@ -228,6 +228,8 @@ nav:
       - libraries/data.md
       - libraries/data-files.md
       - libraries/data-tables.md
+      - libraries/data-streams.md
+      - libraries/data-stream-sinks.md
       - libraries/buckets.md
       - libraries/train.md
       - Tune: libraries/tune.md
