@@ -17,7 +17,7 @@ from mobula.data._blocks.tables import Block
 from mobula.data._bundles import RefBundle
 from mobula.data._engine.effects import KnownStep, Summarizes
 from mobula.data._engine.parts import Part, common_schema, count_rows, with_one_schema
-from mobula.data._engine.plan import Limit, Node, Stored, then
+from mobula.data._engine.plan import Limit, Map, Node, Rebatch, Stored, Union, then
 from mobula.data._engine.relational import aggregated, distinct_values
 from mobula.data._engine.run import Run
 from mobula.data._engine.source import Read
@@ -63,6 +63,7 @@ class Results(Iteration):
         run = Run(self.context, [(node.name, node.compute) for node in plan.walk()])
         if plan.inputs or isinstance(plan, Read):  # to read stored blocks leaves the figures of the run that made them
             self._stats = run.stats
+        run.flushes = isinstance(plan, Limit) and _ignores_blocks(plan)
         run.progress.name = self._name
         run.progress.last_node = plan
         run.progress.planned = [node.name for node in plan.walk() if node.has_stage]
@@ -94,6 +95,7 @@ class Results(Iteration):
     def _parts(self) -> Generator[Part, None, None]:
         plan = self._optimized(self._plan)
         with self._running(plan) as run:
+            run.flushes = _ignores_blocks(plan)
             for part in plan.parts(run):
                 with run.progress.paused():
                     yield part
@@ -556,3 +558,12 @@ def _convert(part: Part, batch_format: BatchFormat, column: str | None, arrow_ty
 
 _converted: Any = mobula.remote(_convert)
 _converted._function_name = "ConvertBlock"
+
+
+def _ignores_blocks(plan: Node) -> bool:
+    """Reports whether a plan passes rows on as they arrive, and no seed or order depends on how they are cut."""
+    return all(
+        type(node) in (Read, Stored, Limit, Union, Rebatch)
+        or (type(node) is Map and not node.whole and all(step.unit != "task" for step in node.steps))
+        for node in plan.walk()
+    )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any, TypeAlias
 
@@ -172,14 +172,14 @@ def by_rows(blocks: Iterable[Block], size: int | None) -> Iterator[Block]:
         yield concat(held)
 
 
-def by_bytes(blocks: Iterable[Block], size: int) -> Iterator[Block]:
-    """Yields the rows in blocks of about so many bytes."""
+def by_bytes(blocks: Iterable[Block], size: int, is_due: Callable[[int], bool] | None = None) -> Iterator[Block]:
+    """Yields the rows in blocks of about so many bytes, or in a smaller block if ``is_due`` accepts its bytes."""
     held: list[Block] = []
     held_bytes = 0
     for block in blocks:
         held.append(block)
         held_bytes += block.nbytes
-        if held_bytes >= size // 2:
+        if held_bytes >= size // 2 or (is_due is not None and is_due(held_bytes)):
             joined, held, held_bytes = compact(held), [], 0
             yield from split_bytes(joined, size)
             del joined

@@ -125,7 +125,7 @@ class Work:
     ``rows`` is the number of rows that it will make, if that is known. It is best run on the node that stores ``near``.
     If it is not ``repeatable``, a second call may make different rows, so a task that resumes verifies the rows that it
     skips. ``make`` may give a `Layout` before its blocks. ``share`` is its estimated fraction of the stage's whole
-    input, or 0 if that is unknown.
+    input, or 0 if that is unknown. If ``make`` joins smaller batches into blocks, ``unjoined`` gives those batches.
     """
 
     make: Callable[[], Iterable[Block]]
@@ -133,6 +133,7 @@ class Work:
     near: mobula.ObjectRef[Any] | None = None
     repeatable: bool = True
     share: float = 0.0
+    unjoined: Callable[[], Iterable[Block]] | None = None
 
 
 def gather(parts: Sequence[Part]) -> Block:

@@ -76,6 +76,7 @@ class Run:
         allows_pickles: whether values that fit no type of Arrow may be pickled.
         enforces_schemas: whether the stages with functions compare the schemas of their blocks.
         has_arrow_frames: whether functions get DataFrames with Arrow's types.
+        flushes: whether slow tasks give their rows before they fill a block (flushing.py).
     """
 
     def __init__(self, context: DataContext, operators: Sequence[tuple[str, Compute]] = ()) -> None:
@@ -86,6 +87,7 @@ class Run:
         self._began = time.monotonic()
         self._errors = 0
         self._warned = False
+        self.flushes = False
         self.allows_pickles = context.enable_fallback_to_arrow_object_ext_type in (None, True)
         self.enforces_schemas = context.enforce_schemas
         self.has_arrow_frames = context.enable_arrow_backed_pandas_conversion

@@ -6,6 +6,7 @@ not identify the input that it came from.
 For this reason, a task passes its input through the steps in segments. At the end of a segment, no step has buffered
 rows, and the task's position is the number of input rows so far. A segment ends when some step has given half a block.
 Its length is a power of two, so that a function whose output varies a little is usually cut at the same rows.
+The segment of a slow task may end sooner (flushing.py).
 
 A segment can give more than one block. The positions between these blocks are not resumable, unless each input row
 gives one output row.
@@ -13,14 +14,17 @@ gives one output row.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain
+from typing import Any
 
 from mobula.data._blocks import tables
 from mobula.data._blocks.tables import Block
-from mobula.data._engine.bad_rows import Skipper, reading
+from mobula.data._engine.bad_rows import reading
 from mobula.data._engine.deaths import Trail
+from mobula.data._engine.flushing import FlushTimer
 from mobula.data._engine.parts import Work
 from mobula.data._engine.position import Layout, Origin, Output, Position, checksum
 from mobula.data._engine.task import Step, TaskContext, first_rows
@@ -36,20 +40,24 @@ class _Input:
 
     Attributes:
         rows: how many rows were taken or skipped.
-        checksum: the checksum of the layouts of the rows that were read, and of the blocks themselves if they are
-            verified.
+        checksum: the checksum of the layouts of those rows, and of the blocks that have them if they are verified.
+            With a timer it covers the source's own batches, because two attempts join them into different blocks.
         partition: the partition to which an exchange sends the latest block.
     """
 
-    def __init__(self, work: Sequence[Work], start: Position, skipper: Skipper | None) -> None:
-        self._skipper = skipper
+    def __init__(self, work: Sequence[Work], start: Position, context: TaskContext, timer: FlushTimer | None) -> None:
+        self._skipper = context._skipper
+        self._block_bytes = context.block_bytes
+        self._timer = timer
         self.verified = not all(each.repeatable for each in work)
         self.rows = self.checksum = self.partition = 0
         self.exhausted = False
-        self._blocks = chain.from_iterable(each.make() for each in work)
+        self._blocks = chain.from_iterable(map(self._blocks_of, work))
         self._rest: Block | None = None
         # A layout enters the checksum only when a row follows it, so the checksum depends only on the position.
         self._layouts: list[Layout] = []
+        self._read_rows = self._read_checksum = 0
+        self._checksums: deque[tuple[int, int]] = deque()  # The first row of each batch, and the checksum after it.
         while self.rows < start.input_rows and not self.exhausted:
             self.take(start.input_rows - self.rows)
         if (self.rows, self.checksum) != (start.input_rows, start.input_checksum):
@@ -69,24 +77,40 @@ class _Input:
         if rows_max is not None and len(block) > rows_max:
             block, self._rest = block.slice(0, rows_max), block.slice(rows_max)
         self.rows += len(block)
+        while self._checksums and self._checksums[0][0] < self.rows:
+            _, self.checksum = self._checksums.popleft()
         return block
 
     def _read(self) -> Block | None:
         token = reading.set(self._skipper)
         try:
             while isinstance(block := next(self._blocks, None), Layout):
-                self._layouts.append(block)
+                pass
         finally:
             reading.reset(token)
+        return block
+
+    def _blocks_of(self, work: Work) -> Iterable[Block]:
+        if self._timer is None or work.unjoined is None:
+            return map(self._noted, work.make())
+        return tables.by_bytes(map(self._noted, work.unjoined()), self._block_bytes, self._timer.is_due)
+
+    def _noted(self, block: Any) -> Block | Layout:
+        """Adds an item of the work to the checksum, and returns it without its partition."""
+        if isinstance(block, Layout):
+            self._layouts.append(block)
+            return block
         if self._skipper is not None:
             self._layouts += self._skipper.take_layouts()
         if isinstance(block, tuple):
             self.partition, block = block
-        if block is not None and len(block):
+        if len(block):
             while self._layouts:
-                self.checksum = hash((self.checksum, self._layouts.pop().checksum)) % 2**32
+                self._read_checksum = hash((self._read_checksum, self._layouts.pop().checksum)) % 2**32
             if self.verified:
-                self.checksum = checksum(block, self.checksum)
+                self._read_checksum = checksum(block, self._read_checksum)
+            self._checksums.append((self._read_rows, self._read_checksum))
+            self._read_rows += len(block)
         return block
 
 
@@ -101,18 +125,29 @@ class Segments:
         self.meter = Meter(steps)
         self._steps = steps
         self._context = context
-        self._input = _Input(work, start, context._skipper)
-        units = [step.unit for step in steps]
-        self._is_one_segment = "task" in units
-        self._row_for_row = (
-            all(step.keeps_rows and step.unit in ("any", "row") for step in steps) and not self._input.verified
+        self._is_one_segment = any(step.unit == "task" for step in steps)
+        self._timer = FlushTimer(context.block_bytes) if context._may_flush and not self._is_one_segment else None
+        self._input = _Input(work, start, context, self._timer)
+        # Within a segment, only an input checksum that stays the same for a whole block fits the rows of the output.
+        varies_within_block = self._timer is not None and context._skipper is not None
+        self._row_for_row = all(step.keeps_rows and step.unit in ("any", "row") for step in steps) and not (
+            self._input.verified or varies_within_block
         )
         first = next((step for step in steps if step.unit != "any"), None)
+        self._has_batch_size = any(step.batch_rows for step in steps)
         self._rows_min = None if first is None else _ROWS_MIN if first.unit == "row" else first.batch_rows or None
         self._limit = min((step.rows_max for step in steps if step.rows_max is not None), default=None)
         # Without a step that resizes, each input block stays one block.
         self._block_bytes = context.block_bytes if any(step.resizes for step in steps) else 0
         self._produced: list[int] = []  # The bytes that each step has given in the current segment.
+
+    @property
+    def is_timed(self) -> bool:
+        """Whether another attempt would cut the blocks at other rows."""
+        return self._timer is not None and self._timer.has_fired
+
+    def _is_due(self, held_bytes: int) -> bool:
+        return self._timer is not None and self._timer.is_due(held_bytes)
 
     def outputs(self) -> Iterator[tuple[Output, int]]:
         """Yields each block with its partition."""
@@ -135,9 +170,11 @@ class Segments:
             reached = Position(self._input.rows, self._input.checksum, 0 if self._limit is None else rows)
             if self._context._skipper is not None:
                 self._context._skipper.end_segment()
-            if held and held_bytes >= self._block_bytes // 2:
+            if held and (held_bytes >= self._block_bytes // 2 or self._is_due(held_bytes)):
                 yield self._give(held, reached)
                 held_bytes = 0
+            if self._timer is not None and not held:
+                self._timer.restart()
         if held:
             yield self._give(held, reached)
 
@@ -165,11 +202,15 @@ class Segments:
         while (block := self._input.take(None if length is None else first + length - self._input.rows)) is not None:
             yield block
             del block
-            if self._is_one_segment or (length is not None and self._input.rows < first + length):
+            if self._is_one_segment:
                 continue
-            if max(self._produced, default=0) >= self._block_bytes // 2:
+            is_whole = length is None or self._input.rows >= first + length
+            produced = max(self._produced, default=0)
+            if is_whole and produced >= self._block_bytes // 2:
                 return
-            if length is not None:
+            if (is_whole or not self._has_batch_size) and self._is_due(produced):
+                return
+            if is_whole and length is not None:
                 length *= 2
 
     def _give(self, held: list[Block], stop: Position | None) -> tuple[Output, int]:

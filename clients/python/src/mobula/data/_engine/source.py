@@ -245,6 +245,7 @@ def _joined(
         sum(rows) if len(rows) == len(work) else None,
         repeatable=repeatable,
         share=share,
+        unjoined=None if block_bytes is None else partial(_read, work, None, allows_pickles),
     )
 
 

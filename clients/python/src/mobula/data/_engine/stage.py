@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -11,6 +12,7 @@ import mobula
 from mobula.data._engine.bad_rows import BadRow
 from mobula.data._engine.compute import DEFAULT, Compute
 from mobula.data._engine.deaths import DEATHS, Deaths
+from mobula.data._engine.flushing import WAIT_S
 from mobula.data._engine.parts import Part, Work
 from mobula.data._engine.position import Position
 from mobula.data._engine.run import Run
@@ -98,6 +100,7 @@ class Stage:
         # waiting for them.
         self._may_pause = bool(compute.pool) or self.needs.keys() <= {"CPU"}
         self._deaths = Deaths()
+        self._has_slow_input = False
         self._returned = self._too_large = 0  # The tasks that have returned their blocks, and those that had too many.
         gives_results = any(step.prepare for step in steps) and not any(step.summarizes for step in steps)
         self._schemas = SchemaCheck(name) if run.enforces_schemas and gives_results else None
@@ -115,7 +118,9 @@ class Stage:
         while True:
             self.collect()
             wants_task = not exhausted and self._wants_task()
-            if wants_task and following is None:
+            # Finished rows must not wait while a slow input fills the stage with tasks.
+            is_output_first = self._has_slow_input and self._tasks and self._tasks[0].parts
+            if wants_task and following is None and not is_output_first:
                 following = self._next_work(work)  # This may wait for earlier stages.
                 exhausted = following is None
             elif wants_task and following is not None and self.workers.has_room():
@@ -130,8 +135,10 @@ class Stage:
                 return
 
     def _next_work(self, work: Iterator[Sequence[Work]]) -> Sequence[Work] | None:
+        began = time.monotonic()
         if (following := next(work, None)) is None:
             self.progress.input_ended()
+        self._has_slow_input = self._run.flushes and time.monotonic() - began >= WAIT_S / 2
         return following
 
     def _submit(self, task: _Task, position: Position) -> None:
@@ -148,8 +155,13 @@ class Stage:
     def _start(self, work: Sequence[Work], index: int) -> _Task:
         receiver = Receiver(self.stats.name, min(_HELD_BACK_BYTES_MAX, self._run.stats.budget_bytes // 2))
         skipper = self._run.bad_rows.skipper(self.compute)
+        is_next = not self._running and not isinstance(self.workers, SpeculativeTasks)
         context = TaskContext(
-            index, self._run.block_bytes, _skipper=skipper, _has_arrow_frames=self._run.has_arrow_frames
+            index,
+            self._run.block_bytes,
+            _skipper=skipper,
+            _has_arrow_frames=self._run.has_arrow_frames,
+            _may_flush=self._run.flushes and is_next,
         )
         task = _Task(work, context, receiver, self._run.progress.new_key())
         self.progress.task_started(task.key, work)

@@ -13,6 +13,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Generator, Iterator, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import mobula
@@ -26,6 +27,7 @@ from mobula.data._engine.task import Step, TaskContext
 from mobula.data._errors import RecomputationError
 from mobula.data._lazy import pa
 from mobula.data._progress.reports import Channel, sender
+from mobula.exceptions import ObjectLostError
 
 ITEMS_PER_BLOCK = 3
 
@@ -38,7 +40,8 @@ class Label(NamedTuple):
 
     ``choices`` comes from the task's context. ``counted_rows`` is ``rows``, or the number of rows that the block
     summarizes. ``bad_rows`` are the bad rows since the previous resumable position. They are set only in the second
-    label of a block that ends at a resumable position.
+    label of a block that ends at a resumable position. With ``is_timed``, the block cannot be reconstructed
+    (flushing.py).
     """
 
     origin: Origin
@@ -51,6 +54,7 @@ class Label(NamedTuple):
     choices: dict[str, str]
     counted_rows: int
     bad_rows: Sequence[BadRow] = ()
+    is_timed: bool = False
 
     def part(self, block: mobula.ObjectRef[Any]) -> Part:
         """Returns the part for the block that the label describes."""
@@ -115,6 +119,7 @@ def run_steps(
                 now - began,
                 context.choices,
                 counted,
+                is_timed=segments.is_timed,
             )
             yield label
             yield output._replace(block=tables.for_storing(block))
@@ -156,6 +161,14 @@ class MapWorker:
     def run(self, work: Sequence[Work], context: TaskContext, start: Position, channel: Channel) -> Iterator[Any]:
         """Calls `run_steps` with the actor's steps."""
         yield from run_steps(self._steps(), work, context, start, channel)
+
+
+def _copied(part: Part) -> Part | None:
+    """Returns a part whose block this process has stored, or None if the task's block is already lost."""
+    try:
+        return replace(part, ref=Part.put(part.load()).ref, origin=None)
+    except (ObjectLostError, RecomputationError):
+        return None
 
 
 class Receiver:
@@ -204,8 +217,10 @@ class Receiver:
             self.is_broken = True
         elif block is None:
             self._label = item
+        elif (part := _copied(item.part(block)) if item.is_timed else item.part(block)) is None:
+            self.is_broken = True
         else:
-            self._accept(item.part(block), item.origin.stop)
+            self._accept(part, item.origin.stop)
             self._note(item.bad_rows)
             return item
         return None

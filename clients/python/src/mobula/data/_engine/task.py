@@ -33,6 +33,7 @@ class TaskContext:
     choices: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     _skipper: Skipper | None = field(default=None, compare=False, repr=False)  # It is set if the run skips bad rows.
     _has_arrow_frames: bool = field(default=False, compare=False, repr=False)
+    _may_flush: bool = field(default=False, compare=False, repr=False)  # See flushing.py.
 
 
 def choose(choices: dict[str, str], subject: str, choice: str) -> None:
