@@ -32,7 +32,7 @@ class OffsetFeed:
 
     interval_s = 0.05
     first_batch_size = 1_000  # limits.md: dataFirstMessages
-    batch_size_max = 100_000  # limits.md: dataStreamMessages
+    batch_size_max = 500_000  # limits.md: dataStreamMessages
 
     def __init__(self, source: StreamSource, compute: Compute) -> None:
         self.name = self.identity = source.get_name()

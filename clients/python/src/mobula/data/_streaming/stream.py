@@ -42,7 +42,7 @@ class Stream:
             again, with the same id.
         checkpoint_path: a folder or a URI for the stream's position. Each stream needs its own.
         filesystem: the file system of ``checkpoint_path``. By default, the path or the URI determines it.
-        max_batch_size: the greatest number of messages in a batch, by default 100,000, or of files, by default 1,000.
+        max_batch_size: the greatest number of messages in a batch, by default 500,000, or of files, by default 1,000.
             The first batch of a run has at most 1,000 messages or 16 files. Later batches are also limited to about
             256 MiB, as estimated from the previous batch.
         interval_s: the least time between the starts of two batches, unless there is a backlog. The default is 0.05
