@@ -230,6 +230,7 @@ nav:
       - libraries/data-tables.md
       - libraries/data-streams.md
       - libraries/data-stream-sinks.md
+      - libraries/data-kafka.md
       - libraries/buckets.md
       - libraries/train.md
       - Tune: libraries/tune.md

@@ -17,6 +17,11 @@
 .bin/initdb.built:
 	@$(call conda-program,initdb,postgresql=18)
 
+# Data is tested against this Kafka broker, whose jar files are in .bin/kafka. It needs Maven and Java 17 or newer.
+.bin/kafka.built: clients/python/tests/compat/libraries/kafka/pom.xml
+	@tools/cached.sh kafka "$$(cksum <$<)" 'cp $< "$$PREFIX/.pom.xml"; mvn --quiet --batch-mode --file "$$PREFIX/.pom.xml" \
+	  org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory="$$PREFIX/kafka"'
+
 # Delve refuses programs of a later Go version than its own.
 .bin/dlv.built:
 	@$(call conda-program,dlv,delve=1.26)
@@ -78,6 +83,18 @@ database-test: python .venv-sources/built .bin/initdb.built .bin/mysqld.built ##
 .PHONY: table-formats-test
 table-formats-test: python .venv-sources/built .bin/minio.built ## Test Data with Delta Lake, Iceberg, Lance and WebDataset.
 	@$(call pytest-in,.venv-sources) $(PYTHON_PATHS)
+
+.PHONY: kafka-test
+kafka-test: python .venv-sources/built .venv-bench/dependencies .bin/kafka.built ## Read ranges and streams from a Kafka broker, and compare with Ray. It needs Maven and Java.
+	@$(call pytest-in,.venv-sources,MOBULA_RAY_PYTHON="$(CURDIR)/.venv-bench/bin/python") $(PYTHON_PATHS)
+
+.PHONY: kafka-faults-test
+kafka-faults-test: python .venv-sources/built .bin/kafka.built ## Check the sinks of streams after 100 faults. SEED=N chooses other faults.
+	@$(call pytest-in,.venv-sources,SEED=$(SEED)) -s $(PYTHON_PATHS)
+
+.PHONY: kafka-memory-test
+kafka-memory-test: python .venv-sources/built .bin/kafka.built ## Check that the memory of a stream stays level for an hour.
+	@$(call pytest-in,.venv-sources) -s $(PYTHON_PATHS)
 
 .PHONY: optimizers-test
 optimizers-test: python .venv-libraries/built ## Test Tune with Ax, BOHB, Nevergrad, Keras and Weights & Biases.

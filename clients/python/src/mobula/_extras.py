@@ -10,6 +10,7 @@ PACKAGES = {
     "data": "numpy pandas pillow pyarrow tqdm",
     "delta": "deltalake numpy pandas pyarrow",
     "iceberg": "numpy pandas pyarrow pyiceberg[pyiceberg-core]",
+    "kafka": "confluent-kafka numpy pandas pyarrow",
     "lance": "numpy pandas pyarrow pylance",
     "otel": (
         "opentelemetry-api opentelemetry-exporter-otlp-proto-grpc opentelemetry-exporter-otlp-proto-http "

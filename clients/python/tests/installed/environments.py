@@ -17,7 +17,7 @@ ROOT = PROJECT.parents[1]
 PROGRAMS = Path(__file__).with_name("programs")
 MANIFEST = tomllib.loads((PROJECT / "pyproject.toml").read_text())
 EXTRAS: dict[str, list[str]] = MANIFEST["project"]["optional-dependencies"]
-TABLE_FORMATS = ("delta", "iceberg", "lance", "webdataset")
+LARGE_EXTRAS = ("delta", "iceberg", "kafka", "lance", "webdataset")
 """The extras whose packages are too large to install in every run of CI."""
 NEEDED_BY_PROGRAM = {"iceberg": ["sqlalchemy"]}
 """What the program of an extra needs beside that extra."""

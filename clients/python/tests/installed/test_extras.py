@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from .environments import EXTRAS, NEEDED_BY_PROGRAM, PROGRAMS, ROOT, TABLE_FORMATS, Environment, pins, run
+from .environments import EXTRAS, LARGE_EXTRAS, NEEDED_BY_PROGRAM, PROGRAMS, ROOT, Environment, pins, run
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -18,7 +18,7 @@ def test_the_core_runs_alone(wheel: Path, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     "extra",
-    [pytest.param(each, marks=pytest.mark.long if each in TABLE_FORMATS else ()) for each in EXTRAS],
+    [pytest.param(each, marks=pytest.mark.long if each in LARGE_EXTRAS else ()) for each in EXTRAS],
 )
 def test_a_library_runs_with_only_its_extra(wheel: Path, tmp_path: Path, extra: str) -> None:
     Environment(tmp_path, f"{wheel}[{extra}]", *NEEDED_BY_PROGRAM.get(extra, ()), constraints=pins()).run_program(extra)

@@ -10,6 +10,7 @@ from mobula.data._errors import (
     StreamMismatchError,
     StreamTakenOverError,
 )
+from mobula.data._io.kafka.stream import KafkaSource
 from mobula.data._streaming.file_sink import ParquetSink
 from mobula.data._streaming.progress import Progress
 from mobula.data._streaming.source import StreamSource
@@ -19,6 +20,7 @@ from mobula.data._streaming.table_sinks import DeltaSink, IcebergSink
 __all__ = [
     "DeltaSink",
     "IcebergSink",
+    "KafkaSource",
     "MessagesExpiredError",
     "ParquetSink",
     "Progress",

@@ -374,8 +374,10 @@ TABLE = Table(
         "ParquetSink": {"schema compression": Tested("test_the_file_has_the_given_schema_and_compression")},
         "DeltaSink": {
             "partition_by schema_mode": Tested("test_the_options_of_a_delta_table_apply"),
+            "write() _written_id() _publish()": Tested("test_an_error_of_a_run_that_was_taken_over_names_the_takeover"),
             "storage_options": Tested("test_a_bucket_has_each_batch_once_after_a_crash_and_a_race"),
         },
+        "DeltaSink.is_written": {"batch": Tested("test_an_error_of_a_run_that_was_taken_over_names_the_takeover")},
         "IcebergSink": {"catalog_kwargs": Tested("test_the_sinks_hand_on_the_options_of_their_tasks")},
         "read_iceberg": {
             "row_filter selected_fields snapshot_id scan_kwargs catalog_kwargs": Tested("test_options_of_read_iceberg")
@@ -395,6 +397,31 @@ TABLE = Table(
             "decoder fileselect filerename suffixes verbose_open expand_json **options": Tested(
                 "test_options_of_read_webdataset"
             )
+        },
+        # Kafka
+        "read_kafka": {
+            "trigger start_offset end_offset": Tested("test_start_offset_and_end_offset_choose_the_messages"),
+            "kafka_auth_config": Tested("test_kafka_auth_config_logs_in"),
+            "consumer_config": Tested("test_only_committed_transactions_are_read_unless_consumer_config_asks_for_all"),
+            "timeout_ms outage_timeout_s": Tested("test_a_broker_that_stays_down_gives_an_error_or_reaches_timeout_ms"),
+            "**options": Tested("test_read_kafka_hands_on_the_options_of_tasks"),
+        },
+        "KafkaAuthConfig": {
+            "security_protocol sasl_mechanism sasl_plain_username sasl_plain_password": Tested(
+                "test_kafka_auth_config_logs_in"
+            ),
+            (
+                "sasl_kerberos_name sasl_kerberos_service_name ssl_cafile ssl_certfile ssl_keyfile ssl_password "
+                "ssl_ciphers ssl_crlfile"
+            ): Tested("test_each_field_of_kafka_auth_config_is_a_setting_of_the_client"),
+            "sasl_kerberos_domain_name sasl_oauth_token_provider ssl_check_hostname ssl_context": Refused(
+                "$owner($option=False)"
+            ),
+        },
+        "KafkaSource": {
+            "start_offset": Tested("test_start_offset_applies_only_to_a_new_checkpoint"),
+            "consumer_config": Tested("test_consumer_config_logs_the_stream_in_and_is_not_stored"),
+            "outage_timeout_s": Tested("test_an_outage_is_waited_out_up_to_outage_timeout_s"),
         },
         # Sources and sinks of a program's own
         "Datasource": {
