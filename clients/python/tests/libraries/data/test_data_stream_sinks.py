@@ -8,12 +8,13 @@ from itertools import count
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
-from support.stream_sinks import STREAM, Crash, ExactlyOnce, batch, codes, repeat, rows_of
+from support.stream_sinks import STREAM, Crash, ExactlyOnce, batch, codes, repeat, rows_of, taken_over
 
 from mobula import data
 from mobula._library_api.storage import Store
 from mobula.data import streaming
 from mobula.data._streaming import file_sink
+from mobula.data._streaming.exactly_once import ExactlyOnceSink
 
 pytestmark = pytest.mark.usefixtures("node")
 
@@ -115,3 +116,18 @@ def test_blocks_with_different_columns_give_one_file(destination):
     rows = data.range(4, override_num_blocks=4).map(lambda row: {**row, **({"odd": 1} if row["id"] % 2 else {})})
     destination.sink().write(rows, batch(0))
     assert [row["odd"] for row in destination.rows()] == [None, 1, None, 1] and len(destination.names()) == 1
+
+
+def test_an_error_of_a_run_that_was_taken_over_names_the_takeover():
+    class Failing(ExactlyOnceSink):
+        def _written_id(self, batch):
+            return None
+
+        def _publish(self, stored, batch):
+            raise FileNotFoundError
+
+    assert not Failing().is_written(batch(0, repeated=True))
+    with pytest.raises(FileNotFoundError):
+        Failing().write(rows_of(0), batch(0))
+    with pytest.raises(streaming.StreamTakenOverError):
+        Failing().write(rows_of(0), batch(0, check=taken_over))

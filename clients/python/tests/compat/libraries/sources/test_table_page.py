@@ -1,4 +1,4 @@
-"""The examples of docs/libraries/data-tables.md that need the libraries of table formats work."""
+"""The examples of the manual that need the libraries of table formats work."""
 
 from pathlib import Path
 
@@ -21,8 +21,11 @@ def marked_programs(page):
     return found
 
 
+PAGES = [manual.ROOT / "docs/libraries" / name for name in ["data-tables.md", "data-stream-sinks.md"]]
+
+
 @pytest.mark.parametrize(
-    "program", marked_programs(manual.ROOT / "docs/libraries/data-tables.md"), ids=lambda program: program.place
+    "program", [program for page in PAGES for program in marked_programs(page)], ids=lambda program: program.place
 )
 def test_example_works(program, tmp_path):
     manual.run(program, tmp_path)

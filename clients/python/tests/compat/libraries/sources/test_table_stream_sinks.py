@@ -1,13 +1,17 @@
 """DeltaSink and IcebergSink write each batch of a stream once, also after the table's maintenance."""
 
 import datetime
+from functools import partial
+from types import SimpleNamespace
 
 import pyarrow as pa
 import pytest
 from pyiceberg.exceptions import NoSuchTableError
-from support.stream_sinks import STREAM, Crash, ExactlyOnce, batch, codes, repeat, rows_of
+from support import s3
+from support.stream_sinks import STREAM, Crash, ExactlyOnce, batch, codes, crash, repeat, rows_of
 from table_kinds import Delta, Iceberg
 
+from mobula import data
 from mobula.data import streaming
 from mobula.data._io.table_formats.delta_writing import DeltaTransaction
 from mobula.data._io.table_formats.iceberg_writing import IcebergTransaction
@@ -129,3 +133,40 @@ def test_the_options_of_a_delta_table_apply(tmp_path):
 def test_a_missing_iceberg_table_is_refused_before_the_stream_starts(tmp_path):
     with pytest.raises(NoSuchTableError, match="IcebergSink needs an existing table"):
         streaming.IcebergSink("shop.sales", Iceberg(tmp_path).catalog_kwargs)
+
+
+def test_the_sinks_hand_on_the_options_of_their_tasks(tmp_path):
+    for sink in [
+        partial(streaming.ParquetSink, tmp_path / "files"),
+        partial(streaming.DeltaSink, tmp_path / "delta"),
+        partial(streaming.IcebergSink, "shop.sales", catalog_kwargs=EmptyIceberg(tmp_path).catalog_kwargs),
+    ]:
+        with pytest.raises(ValueError, match="which no node of the cluster has"):
+            sink(resources={"absent": 1}).write(rows_of(0), batch(0))
+
+
+@pytest.mark.parametrize("kind", ["files", "delta", "delta with a file system"])
+def test_a_bucket_has_each_batch_once_after_a_crash_and_a_race(kind, tmp_path):
+    with s3.s3_server(tmp_path) as address:
+        keys = {"access_key": s3.USER, "secret_key": s3.SECRET, "region": "us-east-1"}
+        store = pa.fs.S3FileSystem(**keys, endpoint_override=f"http://{address}", allow_bucket_creation=True)
+        store.create_dir("lake")
+        options = {
+            "aws_access_key_id": s3.USER,
+            "aws_secret_access_key": s3.SECRET,
+            "aws_endpoint": f"http://{address}",
+            "aws_region": "us-east-1",
+            "allow_http": "true",
+        }
+        if kind == "files":
+            sink = streaming.ParquetSink("lake/out", filesystem=store)
+            read = partial(data.read_parquet, "lake/out", filesystem=store)
+        else:
+            filesystem = None if kind == "delta" else store
+            sink = streaming.DeltaSink("s3://lake/out", storage_options=options, filesystem=filesystem)
+            read = partial(data.read_delta, "s3://lake/out", storage_options=options)
+        with pytest.raises(Crash):
+            sink.write(rows_of(0, blocks=3), batch(0, check=crash))
+        repeat(sink, 0, rows_of(0, "new"))
+        sink.write(rows_of(1), batch(1, check=lambda: repeat(sink, 1, rows_of(1, "new", blocks=2))))
+        assert codes(SimpleNamespace(rows=read().take_all)) == ["new", "old" if kind == "files" else "new"]
