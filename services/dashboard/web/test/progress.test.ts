@@ -31,6 +31,23 @@ test("a Data job shows the share of its rows that are done, and not that of its 
   await tab.close();
 });
 
+test("a stream shows its lag, and its rate while it runs", async (t) => {
+  const [browser, cluster] = [await launch(), new Cluster(["--cpus", "1"])];
+  t.after(() => Promise.all([browser.close(), cluster.close()]));
+  await cluster.ready();
+  const gate = join(cluster.dir, "gate");
+  const { job } = await cluster.run("stream.py", gate);
+  const tab = await Tab.open(browser, await cluster.link());
+  await tab.go(`job/${job}`);
+  const card = tab.card("Data: <b>orders</b>");
+  await card.getByText(/Messages per second\s*125\s*Lag\s*4,000 messages.*Latest batch\s*0/).waitFor();
+
+  writeFileSync(gate, "");
+  await card.getByText(/Lag\s*0 messages\s*Committed\s*6,500 messages.*Bad rows\s*3/).waitFor();
+  assert.equal(await card.getByText("Messages per second").count(), 0);
+  await tab.close();
+});
+
 test("the libraries' long labels are whole, and a killed search has no running trials", async (t) => {
   const [browser, cluster] = [await launch(), new Cluster(["--cpus", "1"])];
   t.after(() => Promise.all([browser.close(), cluster.close()]));

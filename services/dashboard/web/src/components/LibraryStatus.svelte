@@ -14,6 +14,7 @@ import MetricCharts from "./MetricCharts.svelte";
 import Operators from "./Operators.svelte";
 import Share from "./Share.svelte";
 import Status from "./Status.svelte";
+import StreamFacts from "./StreamFacts.svelte";
 import Trials from "./Trials.svelte";
 
 const TITLES: Record<string, string> = { tune: "Tune", train: "Train", data: "Data" };
@@ -30,6 +31,7 @@ const tally = (counts: Record<string, number> | undefined) =>
   {#snippet tools()}<Status of={doc.state === "RUNNING" && !status.live ? "ended" : String(doc.state ?? "")} />{/snippet}
   <Facts>
     {#if typeof completionOf(doc).share === "number"}<Fact label={doc.total ? `Done of ${plural(doc.total, "trial")}` : "Done"}><Share of={completionOf(doc)} /></Fact>{/if}
+    {#if doc.stream}<StreamFacts stream={doc.stream} {running} />{/if}
     <Fact label="Remaining" text={running ? remaining(doc.remaining_s) : ""} />
     <Fact label="Job"><Id kind="job" id={status.jobId} /></Fact>
     <Fact label="Started" text={time((doc.started ?? 0) * 1e9)} />

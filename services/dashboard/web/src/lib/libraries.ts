@@ -44,6 +44,15 @@ export interface Operator extends Completion {
   running?: number;
 }
 
+export interface StreamProgress {
+  batch_id?: number | null;
+  messages?: number;
+  messages_per_s?: number;
+  lag?: number;
+  batch_s?: number;
+  errored_rows?: number;
+}
+
 export interface LibraryDocument extends Completion {
   name?: string;
   state?: string;
@@ -64,6 +73,7 @@ export interface LibraryDocument extends Completion {
   curves?: Curves;
   checkpoint?: string;
   operators?: Operator[];
+  stream?: StreamProgress;
 }
 
 /** The trials of a search end with it, also if it was killed before it could say so. */
