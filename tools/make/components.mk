@@ -35,6 +35,8 @@ SEED ?= 1
 SEEDS ?= 500
 # The commits whose clusters `make upgrade-test` upgrades. The first release has no clusters, and CI upgrades the last.
 UPGRADE_FROM ?= $(filter-out $(firstword $(RELEASE_COMMITS)) $(lastword $(RELEASE_COMMITS)),$(RELEASE_COMMITS))
+# The commits that store the states of actors, which are those from the sixth release, 0.4.0, on.
+UPGRADE_STATES_FROM ?= $(wordlist 6,$(words $(RELEASE_COMMITS)),$(RELEASE_COMMITS))
 
 # The quick stages run the tests of a single node on an embedded node. This target adds the cluster's components to it.
 .PHONY: long-race-test
@@ -54,8 +56,11 @@ hosts-test: python typescript .venv-libraries/built .bin/pixi.built ## Run the t
 	@$(call pytest-in,.venv-libraries) -n 2 -m long $(PYTHON_PATHS)
 
 .PHONY: upgrade-test
-upgrade-test: python ## Restart the clusters of the releases before the previous one with the current program. It needs the git history.
-	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/upgrade); done
+upgrade-test: python typescript ## Restart the clusters of earlier releases, and all that they have stored, with the current program. It needs the git history.
+	@for commit in $(UPGRADE_FROM); do echo "==> upgrade from $$commit"; ($(call upgrade-from,$$commit) tests/upgrade/test_upgrade.py); done
+	@for commit in $(UPGRADE_STATES_FROM); do echo "==> keep the data of $$commit"; ($(call upgrade-from,$$commit) tests/upgrade/test_stored_data.py); done
+	@echo "==> upgrade an actor whose checkpoints 0.3.0 has not stored"
+	@$(call upgrade-from,$(word 5,$(RELEASE_COMMITS))) tests/upgrade/test_unstored_checkpoints.py
 	@echo "==> upgrade a standalone node of the first release"
 	@$(call upgrade-from,$(firstword $(RELEASE_COMMITS))) tests/upgrade -k test_a_standalone_node
 

@@ -136,7 +136,7 @@ upgrade-from = $(MAKE) .bin/mobula-$(1).built; $(call pytest-in,.venv,MOBULA_EAR
 .PHONY: upgrade-smoke-test
 upgrade-smoke-test: python ## Restart a cluster of the previous release with the current program. It needs the git history.
 	@if [[ $$(git rev-parse --is-shallow-repository) == true ]]; then tools/skip.sh upgrade "the clone is shallow"; exit; fi; \
-	$(call upgrade-from,$(lastword $(RELEASE_COMMITS))) tests/upgrade
+	$(call upgrade-from,$(lastword $(RELEASE_COMMITS))) tests/upgrade/test_upgrade.py
 
 .PHONY: stages-test
 stages-test: .venv/dependencies .bin/gotestsum.built tools/buf/node_modules/.built ## Test the runner of the stages, and the scripts that make uses.
