@@ -43,6 +43,7 @@ extra:
     tests/bench/results/aggregations.md: benchmarks/aggregations.md
     tests/bench/results/embedding.md: benchmarks/embedding.md
     tests/bench/results/resume.md: benchmarks/resume.md
+    tests/bench/results/streams.md: benchmarks/streams.md
     tests/bench/results/train.md: benchmarks/train.md
     tests/bench/results/tune.md: benchmarks/tune.md
     tests/bench/results/serve.md: benchmarks/serve.md
@@ -326,6 +327,7 @@ nav:
           - benchmarks/aggregations.md
           - benchmarks/embedding.md
           - benchmarks/resume.md
+          - benchmarks/streams.md
           - benchmarks/train.md
           - benchmarks/tune.md
           - benchmarks/serve.md

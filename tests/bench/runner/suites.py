@@ -13,6 +13,8 @@ from .execution import Step, Suite
 BENCH = ROOT / "tests" / "bench"
 WITH_HOSTS = f"{BENCH}:{ROOT / 'clients/python/tests'}"
 """The PYTHONPATH of a program that creates test hosts."""
+WITH_KAFKA = f"{WITH_HOSTS}:{ROOT / 'clients/python/tests/compat/libraries/kafka'}"
+"""The PYTHONPATH of a program that starts a Kafka broker."""
 RAY_DATA = {"RAY_DEFAULT_OBJECT_STORE_MEMORY_PROPORTION": "0.5"}
 """Ray Data's documentation recommends half of the memory for the object store. The default is 0.3."""
 
@@ -253,6 +255,11 @@ SUITES = {
     ),
     "resume": Suite(
         [script("Mobula", f"resume/measure.py {call}") for call in ("cost", "repeats", "memory")], ["pyarrow"]
+    ),
+    "streams": Suite(
+        [script("Mobula", "streams/measure.py measure", PYTHONPATH=WITH_KAFKA)],
+        ["confluent-kafka", "pyarrow"],
+        ["make .bin/kafka.built"],
     ),
     "train": Suite(compared("train/measure.py", "two_workers", "collectives", peer="torch.distributed"), ["torch"]),
     "tune": Suite(compared("tune/measure.py", "four_trials", "many_trials", "many_reports", "reused_actors"), ["ray"]),
