@@ -63,7 +63,7 @@ func TestTheThresholdOfTheMemoryIsTheConfigurationsOrAVariables(t *testing.T) {
 	}
 }
 
-func TestAVariableSetsThePolicyOfTheMemoryMonitor(t *testing.T) { //nolint:paralleltest // It sets a variable.
+func TestAVariableSetsThePolicyOfTheMemoryMonitor(t *testing.T) {
 	for text, want := range map[string]bool{"": false, "default": false, "retriable-first": true} {
 		t.Setenv("MOBULA_MEMORY_POLICY", text)
 		if m, err := newTestHead(Config{}).memoryMonitor(); err != nil || m.RetriableFirst != want {
