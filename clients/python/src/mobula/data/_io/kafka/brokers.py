@@ -55,7 +55,7 @@ class Brokers:
 
     def close(self) -> None:
         """Closes the connections. The client does that when it loses its last reference."""
-        self._admin = None
+        del self._admin
 
     def once(self, requests: Callable[[], T]) -> T:
         """Calls a function that makes requests. An outage is over only when all of them are answered."""

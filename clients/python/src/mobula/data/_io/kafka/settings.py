@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field, fields
 
-from mobula._library_api.ray_options import ray_keywords
+from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 
 # Each of these would let a read skip messages, never finish, or move the offsets of a consumer group.
 _FIXED: dict[str, object] = {"auto.offset.reset": "error", "enable.auto.commit": False, "enable.partition.eof": True}
@@ -24,6 +24,7 @@ def _called(name: str) -> dict[str, str]:
     return {"setting": name}
 
 
+@refuse_attributes("sasl_kerberos_domain_name sasl_oauth_token_provider ssl_check_hostname ssl_context")
 @ray_keywords(
     refused={
         "sasl_kerberos_domain_name": None,
