@@ -88,8 +88,11 @@ class Iteration:
         """Reports whether the dataset's settings ask for DataFrames with Arrow's types."""
         raise NotImplementedError
 
-    def _pass(self) -> tuple[Generator[Part, None, None], Ledger]:
-        """Begins a pass, and returns it with the ledger for the rows that the program receives."""
+    def _pass(self, shows_blocks: bool = False) -> tuple[Generator[Part, None, None], Ledger]:
+        """Begins a pass, and returns it with the ledger for the rows that the program receives.
+
+        With ``shows_blocks``, what the program receives depends on where the blocks are cut.
+        """
         return self._parts(), Ledger()
 
     def _rows(self) -> Iterator[Row]:
@@ -190,7 +193,7 @@ class Iteration:
             return stop - start, convert(cut(start, stop))
 
         def begin() -> Iterator[T]:
-            parts, ledger = self._pass()
+            parts, ledger = self._pass(shows_blocks=batch_size is None)
             with closing(parts):
                 blocks: Iterable[Block] = map(Part.load, with_schema_so_far(parts))
                 if local_shuffle_buffer_size:

@@ -60,6 +60,7 @@ class DataIterator(Iteration):
         self._dataset = dataset
         self._config = copy.copy(dataset.context.dataset_checkpoint_config)
         self._ledger = Ledger(self._config, -1)  # of the latest pass
+        self._shows_blocks = False  # of the latest pass
         self._epochs = self._own_epochs()
 
     def _has_arrow_frames(self) -> bool:
@@ -70,9 +71,10 @@ class DataIterator(Iteration):
 
     def _parts(self) -> Generator[Part, None, None]:
         self._ledger = Ledger(self._config, self._ledger.number + 1)
-        return _parts_of_pass(self._dataset, self._epochs, self._ledger.number)
+        return _parts_of_pass(self._dataset, self._epochs, self._ledger.number, self._shows_blocks)
 
-    def _pass(self) -> tuple[Generator[Part, None, None], Ledger]:
+    def _pass(self, shows_blocks: bool = False) -> tuple[Generator[Part, None, None], Ledger]:
+        self._shows_blocks = shows_blocks  # It is no argument, because a program's subclass may define _parts.
         parts = self._parts()
         return parts, self._ledger
 
@@ -154,7 +156,7 @@ class DataIterator(Iteration):
             >>> data.range(3).iterator().materialize().count()
             3
         """
-        parts, ledger = self._pass()
+        parts, ledger = self._pass(shows_blocks=True)
         kept = self._dataset._keep(Stored(list(parts)))
         ledger.finish()
         if self._config is not None and self._config.generate_id_column and kept.count():
@@ -253,9 +255,11 @@ def shares(dataset: Dataset, readers: int, equal: bool) -> list[DataIterator]:
     return [_Share(dataset, coordinator, reader) for reader in range(readers)]
 
 
-def _parts_of_pass(dataset: Dataset, epochs: Epochs | None, number: int) -> Generator[Part, None, None]:
+def _parts_of_pass(
+    dataset: Dataset, epochs: Epochs | None, number: int, shows_blocks: bool
+) -> Generator[Part, None, None]:
     rows = dataset if epochs is None else epochs.dataset(number)
-    with closing(rows._parts()) as parts:
+    with closing(rows._parts(shows_blocks)) as parts:
         for part in parts:
             dataset._stats = rows._stats
             yield part
@@ -364,7 +368,8 @@ class _SplitCoordinator:
                 left.leave(reader)
             number = self._current[reader] = max(self._current[reader] + 1, min(self._epochs, default=0))
             if number not in self._epochs:
-                parts = _parts_of_pass(self._dataset, self._positions, number)
+                # The blocks decide which reader gets a row.
+                parts = _parts_of_pass(self._dataset, self._positions, number, shows_blocks=True)
                 self._epochs[number] = _Epoch(_rounds(parts, len(self._current), self._equal), len(self._current))
             oldest = max(min(self._current), max(self._current) - _EPOCHS_MAX + 1)
             self._epochs = {n: epoch for n, epoch in self._epochs.items() if n >= oldest}

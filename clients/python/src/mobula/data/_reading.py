@@ -360,6 +360,7 @@ class _OwnSource(Source):
         self._datasource = datasource
         self._files: Files | None = getattr(datasource, "_found_files", None)
         self.varies = self._files is not None and self._files.order_varies
+        self.may_be_endless = self._files is None
         offered = {"per_task_row_limit": None, "data_context": DataContext.get_current().copy()}
         taken = read_signature(datasource.get_read_tasks)
         self._keywords = {name: value for name, value in offered.items() if name in taken.parameters}

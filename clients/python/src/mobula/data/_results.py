@@ -28,6 +28,7 @@ from mobula.data._iteration import Iteration
 from mobula.data._lazy import np, pd
 from mobula.data._optimizer import optimized
 from mobula.data._summary import AggregationsByType, DatasetSummary, summarize
+from mobula.data._training import Ledger
 from mobula.data.aggregate import Aggregation, Max, Mean, Min, Std, Sum
 from mobula.data.context import DataContext
 from mobula.data.datasource import BlockMetadata
@@ -63,7 +64,6 @@ class Results(Iteration):
         run = Run(self.context, [(node.name, node.compute) for node in plan.walk()])
         if plan.inputs or isinstance(plan, Read):  # to read stored blocks leaves the figures of the run that made them
             self._stats = run.stats
-        run.flushes = isinstance(plan, Limit) and _ignores_blocks(plan)
         run.progress.name = self._name
         run.progress.last_node = plan
         run.progress.planned = [node.name for node in plan.walk() if node.has_stage]
@@ -87,22 +87,27 @@ class Results(Iteration):
             return with_late_limits(plan)
         return optimized(plan) if self.context.enable_optimizer else plan
 
-    def _run(self, plan: Node) -> Generator[Part, None, None]:
+    def _run(self, plan: Node, *, shows_blocks: bool = True) -> Generator[Part, None, None]:
         plan = self._optimized(plan)
         with self._running(plan) as run:
+            run.flushes = isinstance(plan, Limit) and _may_flush(plan, shows_blocks or run.enforces_schemas)
             yield from plan.parts(run)
 
-    def _parts(self) -> Generator[Part, None, None]:
+    def _parts(self, shows_blocks: bool = False) -> Generator[Part, None, None]:
         plan = self._optimized(self._plan)
         with self._running(plan) as run:
-            run.flushes = _ignores_blocks(plan)
+            run.flushes = _may_flush(plan, shows_blocks or run.enforces_schemas)
             for part in plan.parts(run):
                 with run.progress.paused():
                     yield part
 
+    def _pass(self, shows_blocks: bool = False) -> tuple[Generator[Part, None, None], Ledger]:
+        return self._parts(shows_blocks), Ledger()
+
     def _all_parts(self, limit: int | None = None) -> list[Part]:
         """Runs the plan, and returns all blocks or the first rows with one schema."""
-        return with_one_schema(list(self._run(self._plan if limit is None else Limit(self._plan, limit))))
+        plan = self._plan if limit is None else Limit(self._plan, limit)
+        return with_one_schema(list(self._run(plan, shows_blocks=limit is None)))
 
     def _collect(self, plan: Node) -> Block:
         with closing(self._run(plan)) as parts:
@@ -218,7 +223,7 @@ class Results(Iteration):
             >>> [bundle.num_rows() for bundle in data.range(4).repartition(2).iter_internal_ref_bundles()]
             [2, 2]
         """
-        with closing(self._parts()) as parts:
+        with closing(self._parts(shows_blocks=True)) as parts:
             for part in parts:
                 metadata = BlockMetadata(num_rows=part.rows, size_bytes=part.nbytes, schema=part.schema)
                 # A pool of this run may hold every CPU until the reader has fetched the block.
@@ -560,10 +565,25 @@ _converted: Any = mobula.remote(_convert)
 _converted._function_name = "ConvertBlock"
 
 
-def _ignores_blocks(plan: Node) -> bool:
-    """Reports whether a plan passes rows on as they arrive, and no seed or order depends on how they are cut."""
-    return all(
+def _may_flush(plan: Node, shows_blocks: bool) -> bool:
+    """Reports whether slow tasks may give their rows before they fill a block.
+
+    The plan must pass rows on as they arrive. If the reader or a function sees where the blocks are cut, the result
+    would depend on the time. That is accepted only for a source that may otherwise never give a row.
+    """
+    nodes = list(plan.walk())
+    if not all(
         type(node) in (Read, Stored, Limit, Union, Rebatch)
         or (type(node) is Map and not node.whole and all(step.unit != "task" for step in node.steps))
-        for node in plan.walk()
-    )
+        for node in nodes
+    ):
+        return False
+    if shows_blocks or any(isinstance(node, Map) and _batches_follow_blocks(node) for node in nodes):
+        return any(isinstance(node, Read) and node.source.may_be_endless for node in nodes)
+    return True
+
+
+def _batches_follow_blocks(node: Map) -> bool:
+    """Reports whether a function gets batches that end where a block or an earlier function's output ends."""
+    counts_source_rows = node.steps[0].batch_rows > 0 and isinstance(node.inputs[0], Read | Stored)
+    return any(step.unit == "block" for step in (node.steps[1:] if counts_source_rows else node.steps))

@@ -120,6 +120,28 @@ def test_only_blocks_that_cannot_be_reconstructed_are_copied_and_only_for_a_wait
     assert source(read).materialize().num_blocks() == 1
 
 
+def sizes_of_batches(rows):
+    return [row["size"] for row in rows.map_batches(lambda batch: {"size": [len(batch["id"])]}).iter_rows()]
+
+
+BLOCK_SIZES = {
+    "function": sizes_of_batches,
+    "batches": lambda rows: [len(batch["id"]) for batch in rows.iterator().iter_batches(batch_size=None)],
+    "bundles": lambda rows: [bundle.num_rows() for bundle in rows.iter_internal_ref_bundles()],
+    "limit": lambda rows: [each.num_rows() for each in rows.limit(99).materialize().iter_internal_ref_bundles()],
+    "split": lambda rows: [len(batch["id"]) for batch in rows.streaming_split(1)[0].iter_batches(batch_size=None)],
+}
+
+
+@pytest.mark.usefixtures("node")
+@pytest.mark.parametrize(
+    "kind", [kind if kind == "function" else pytest.param(kind, marks=pytest.mark.long) for kind in BLOCK_SIZES]
+)
+def test_the_blocks_that_a_program_sees_of_a_bounded_dataset_do_not_depend_on_the_time(kind):
+    rows = data.range(50, override_num_blocks=1).filter(lambda row: time.sleep(PAUSE_S) is None)
+    assert BLOCK_SIZES[kind](rows) == [50]
+
+
 def test_a_task_resumes_at_a_position_of_an_attempt_that_has_cut_other_blocks(monkeypatch):
     def outputs(step_s, start):
         ticks = count(1, step_s)

@@ -40,11 +40,13 @@ class Source:
     Attributes:
         repeatable: each piece gives the same rows in the same order whenever it is read.
         varies: the pieces come in another order in each run.
+        may_be_endless: a piece may wait for messages, and never end.
     """
 
     name: str
     repeatable = True
     varies = False
+    may_be_endless = False
 
     def prepare(self, run: Run, compute: Compute) -> None:
         """Is called in each run before `pieces`. It may run a stage of its own."""
