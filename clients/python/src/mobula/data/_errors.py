@@ -33,4 +33,4 @@ class StreamMismatchError(StreamError):
 
 
 class StreamCorruptError(StreamError):
-    """The file with the stream's position is truncated or corrupt."""
+    """The file with the stream's position is missing, truncated or corrupt."""

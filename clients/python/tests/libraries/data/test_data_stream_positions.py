@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from pyarrow import fs
+from support.eventually import eventually
 
 from mobula import data
 from mobula._library_api.storage import Store
@@ -105,7 +106,7 @@ def race(seed):
 
     turns.run(work)
     final = Checkpoint(Bucket(objects), "bucket").take_over("source", list).position
-    assert len(objects) == 2
+    assert len(objects) == 3
     return saved, final
 
 
@@ -133,6 +134,18 @@ def test_a_damaged_position_and_one_of_a_later_version_are_refused(tmp_path):
     path.write_bytes(content.replace(b"stream 1", b"stream 2"))
     with pytest.raises(streaming.StreamMismatchError, match="upgrade Mobula"):
         open_checkpoint(tmp_path)
+
+
+def test_a_lost_position_is_refused_but_a_first_run_may_fail_before_it_has_one(tmp_path):
+    with pytest.raises(ZeroDivisionError):
+        Checkpoint(Store(fs.LocalFileSystem()), str(tmp_path)).take_over("Log", lambda: 1 / 0)
+    state = open_checkpoint(tmp_path)
+    (path,) = tmp_path.glob("*.position")
+    path.rename(tmp_path / "away")
+    with pytest.raises(streaming.StreamCorruptError, match="is missing"):
+        open_checkpoint(tmp_path)
+    (tmp_path / "away").rename(path)
+    assert open_checkpoint(tmp_path) == state
 
 
 @pytest.mark.usefixtures("node")
@@ -173,8 +186,8 @@ def test_a_position_of_files_in_format_1_continues(tmp_path):
 class Reader:
     """Takes batches from a folder, and passes the position through JSON."""
 
-    def __init__(self, folder, remembered):
-        self._feed = data.read_new_files(folder, data.read_text, remembered_files=remembered)._plan.feed
+    def __init__(self, folder, remembered, **options):
+        self._feed = data.read_new_files(folder, data.read_text, remembered_files=remembered, **options)._plan.feed
         self.stored = json.dumps(self._feed.initial_position())
 
     def take(self, limit=100):
@@ -196,7 +209,7 @@ def test_each_file_is_read_once_while_the_position_stays_level(tmp_path):
             (tmp_path / draws.choice(read)).unlink(missing_ok=True)
         sizes.append(len(reader.stored))
     assert sorted(read + reader.take()) == sorted(sent) and len(sent) > 250
-    assert max(sizes) < 20 * 20 + 120
+    assert max(sizes) < 20 * 23 + 170
 
 
 def test_a_file_that_is_older_than_all_remembered_files_is_an_error_until_it_is_touched(tmp_path):
@@ -212,6 +225,51 @@ def test_a_file_that_is_older_than_all_remembered_files_is_an_error_until_it_is_
         reader.take()
     put(tmp_path, "late", 2000)
     assert reader.take() == ["late"]
+
+
+def wait_for_a_later_time_of_files(probe):
+    probe.touch()
+    before = probe.stat().st_ctime_ns
+    eventually(lambda: probe.touch() or probe.stat().st_ctime_ns > before, "the next tick of the file system")
+
+
+@pytest.mark.parametrize("moved", ["late", "day"])
+def test_a_deletion_does_not_hide_an_old_file_that_is_moved_in(tmp_path, moved):
+    (folder := tmp_path / "inbox/old").mkdir(parents=True)
+    (tmp_path / "day").mkdir()
+    put(tmp_path, "late", 900)
+    put(tmp_path, "day/late", 900)
+    for time, name in enumerate("abcde"):
+        put(folder, name, 1000 + time)
+    reader = Reader(folder.parent, 1)
+    assert len(reader.take()) == 5
+    wait_for_a_later_time_of_files(tmp_path / "probe")
+    (folder / "a").unlink()
+    assert reader.take() == []
+    (tmp_path / moved).rename(folder / moved)
+    (folder / "b").unlink()
+    (folder / "c").unlink()
+    with pytest.raises(streaming.StreamError, match=r"whether it has read old/(day/)?late in"):
+        reader.take()
+
+
+def test_a_file_that_was_read_half_written_is_an_error_until_it_is_renamed(tmp_path):
+    reader = Reader(tmp_path, 10)
+    put(tmp_path, "a", 1000, "half")
+    assert reader.take() == ["a"]
+    put(tmp_path, "a", 1001, "half and the rest")
+    with pytest.raises(streaming.StreamError, match="a had 4 bytes when the stream took it, and now has 17"):
+        reader.take()
+    (tmp_path / "a").rename(tmp_path / "b")
+    assert reader.take() == ["b"]
+
+
+def test_the_partition_filter_gets_no_hidden_files(tmp_path):
+    given = []
+    for name in "a", ".partial", "_SUCCESS":
+        put(tmp_path, name, 1000)
+    assert Reader(tmp_path, 10, partition_filter=lambda paths: given.extend(paths) or paths).take() == ["a"]
+    assert given == [str(tmp_path / "a")]
 
 
 def test_a_folder_that_is_unmounted_for_a_while_repeats_nothing(tmp_path):

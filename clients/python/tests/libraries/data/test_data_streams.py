@@ -4,6 +4,7 @@ import copy
 import json
 import os
 import random
+import shutil
 import signal
 import threading
 from collections import Counter
@@ -151,7 +152,7 @@ def test_crashes_around_the_writes_of_the_position_lose_and_repeat_nothing(inbox
     assert all(values == batches[batch_id] for batch_id, values in sink.calls)
     sent = [f"{partition}{at}" for partition, offsets in partitions.items() for at in offsets]
     assert sorted(value for values in batches.values() for value in values) == sorted(sent)
-    assert len(os.listdir(inbox.checkpoint)) == 2
+    assert len(os.listdir(inbox.checkpoint)) == 3
 
 
 def model():
@@ -247,6 +248,42 @@ def test_a_run_that_was_taken_over_cannot_commit(inbox):
     assert later.calls == [(0, ["a"]), (1, ["b"]), (2, ["c"])]
 
 
+def test_an_old_copy_of_the_checkpoint_is_refused_by_every_run(inbox, tmp_path):
+    sink = streaming.ParquetSink(tmp_path / "out")
+    inbox.catch_up(inbox.lines(), sink)
+    shutil.copytree(inbox.checkpoint, tmp_path / "copy")
+    inbox.add("a")
+    inbox.catch_up(inbox.lines(), sink)
+    inbox.add("b")
+    for _ in range(2):  # Otherwise the second run takes the file with "a" for a batch with "a" and "b".
+        with pytest.raises(streaming.StreamMismatchError, match="old copy"):
+            streaming.Stream(inbox.lines(), sink, tmp_path / "copy").run(until_caught_up=True)
+
+
+def test_a_sink_that_returns_unfinished_work_commits_nothing(inbox):
+    async def store(batch):
+        pass
+
+    inbox.add("a")
+    with pytest.raises(TypeError, match="must finish its work"):
+        inbox.catch_up(inbox.lines(), lambda batch, batch_id: store(batch))
+    stream = streaming.Stream(inbox.lines(), sink := Sink(), inbox.checkpoint)
+    stream.stop()
+    stream.run()
+    assert sink.calls == []  # A stopped stream does not start to repeat a batch either.
+    stream.run(until_caught_up=True)
+    assert sink.calls == [(0, ["a"])]
+
+
+def test_a_sink_whose_files_the_stream_would_read_is_refused(inbox):
+    inside = streaming.ParquetSink(inbox.folder / "out")
+    with pytest.raises(ValueError, match="its own output"):
+        streaming.Stream(inbox.lines(), inside, inbox.checkpoint)
+    streaming.Stream(inbox.lines(file_extensions=["txt"]), inside, inbox.checkpoint)
+    for folder in inbox.folder / "_out", f"{inbox.folder}-out":
+        streaming.Stream(inbox.lines(), streaming.ParquetSink(folder), inbox.checkpoint)
+
+
 def test_new_partitions_are_read_from_their_oldest_message(inbox):
     partitions = {"a": range(5)}
     source = log(partitions, initial={"a": 5, "b": 9})
@@ -336,6 +373,17 @@ def test_a_file_that_is_deleted_before_its_commit_is_an_error_unless_it_is_ignor
         inbox.catch_up(inbox.lines(), Sink())
     inbox.catch_up(inbox.lines(ignore_missing_paths=True).map(copy.copy), sink := Sink())
     assert sink.calls == [(1, ["b"])]
+
+
+def test_a_file_that_is_deleted_just_before_its_task_reads_it_has_expired(inbox):
+    def read(paths):
+        planned = data.read_text(paths)
+        os.unlink(paths[0])
+        return planned
+
+    inbox.add("a")
+    with pytest.raises(streaming.MessagesExpiredError, match="inbox/a was deleted"):
+        inbox.catch_up(data.read_new_files(inbox.folder, read), Sink())
 
 
 def test_read_new_files_chooses_files_and_hands_on_the_other_options(inbox):

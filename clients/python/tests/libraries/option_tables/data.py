@@ -373,6 +373,8 @@ TABLE = Table(
         "ParquetSink DeltaSink": {"filesystem": Tested("test_a_bucket_has_each_batch_once_after_a_crash_and_a_race")},
         "ParquetSink": {"schema compression": Tested("test_the_file_has_the_given_schema_and_compression")},
         "DeltaSink": {
+            "_check_unused()": Tested("test_an_old_copy_of_the_checkpoint_is_refused_by_every_run"),
+            "_example_file()": Tested("test_a_sink_whose_files_the_stream_would_read_is_refused"),
             "partition_by schema_mode": Tested("test_the_options_of_a_delta_table_apply"),
             "write() _written_id() _publish()": Tested("test_an_error_of_a_run_that_was_taken_over_names_the_takeover"),
             "storage_options": Tested("test_a_bucket_has_each_batch_once_after_a_crash_and_a_race"),

@@ -32,4 +32,4 @@ def test_a_later_run_takes_over_a_stream_in_a_bucket(bucket):
     bucket.put("in/a.txt", b"third")
     catch_up(keep)
     assert calls == [(0, "first"), (1, "second"), (2, "third")]
-    assert len([key for key in bucket.keys() if key.startswith("position/_")]) == 2
+    assert len([key for key in bucket.keys() if key.startswith("position/_")]) == 3

@@ -11,6 +11,9 @@ A run writes its claim before it reads the position, and lists the claims after 
 two runs overlap, either the earlier run sees the new claim and fails, or the later run reads what the earlier wrote.
 The position that counts is that of the greatest claim that has one. A run deletes the files of earlier runs once it has
 stored its own position.
+
+The empty file ``_started`` shows that a position was stored. Without it, a lost position would look like a first run
+that has died after its claim, and the stream would silently start again.
 """
 
 from __future__ import annotations
@@ -31,6 +34,7 @@ from mobula.data._errors import StreamCorruptError, StreamMismatchError, StreamT
 
 FORMAT_VERSION = 1
 _HEADING = re.compile(rb"mobula-data-stream ([1-9]\d{0,8})")
+_STARTED = "_started"
 _NAME = re.compile(r"(_\d{10}-[0-9a-f]{16})\.(.+)")
 
 
@@ -116,8 +120,17 @@ class Checkpoint:
         state = self._read()
         self._check_source(state, source)
         self.check_owner()  # Otherwise a later run may have deleted the position that this run should have read.
+        has_started = any(info.base_name == _STARTED for info in self._store.listing(self._folder))
+        if state is None and has_started:
+            self.check_owner()  # A later run may have started the stream just now.
+            raise StreamCorruptError(
+                f"the stream's position, a file that ends in .position, is missing from {self._folder}. Restore the "
+                "file, or start again with a new checkpoint_path and an empty sink"
+            )
         state = state or State(os.urandom(16).hex(), source, 0, initial_position())
         self.save(state)
+        if not has_started:
+            whole_files.write(self._store, f"{self._folder}/{_STARTED}", b"")
         for info in self._store.listing(self._folder):
             if (name := _NAME.fullmatch(info.base_name)) and name[1] < self._run:
                 whole_files.delete(self._store, info.path)

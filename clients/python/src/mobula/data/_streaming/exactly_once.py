@@ -18,6 +18,9 @@ class ExactlyOnceSink(StreamSink):
     without rows leaves no trace.
     """
 
+    def _check_unused(self, batch: BatchInfo) -> None:
+        self.is_written(batch)
+
     def is_written(self, batch: BatchInfo) -> bool:
         written = self._written_id(batch)
         if written is None or written < batch.batch_id:

@@ -51,7 +51,7 @@ class Feed(Protocol):
         ...
 
     def check(self, batch: Any) -> None:
-        """Raises MessagesExpiredError if a range that an earlier run has stored cannot be read any more."""
+        """Raises MessagesExpiredError if a stored range cannot be read any more."""
         ...
 
     def reader(self, batch: Any) -> Node:

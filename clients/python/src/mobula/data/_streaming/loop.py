@@ -13,6 +13,7 @@ from mobula.data._streaming.pipeline import Pipeline
 from mobula.data._streaming.progress import Progress, Rate
 from mobula.data._streaming.sink import BatchInfo, StreamSink
 from mobula.data.context import DataContext
+from mobula.exceptions import RayTaskError
 
 _BATCH_BYTES = 256 << 20  # limits.md: dataStreamBytes
 """The output of its largest stage that a batch aims at, as far as the previous batch predicts it."""
@@ -70,16 +71,24 @@ class Loop:
                 self._state = replace(self._state, position=cut.position)
                 self._checkpoint.save(self._state)
             return False
+        info = BatchInfo(self._state.stream_id, self._state.batch_id, False, self._checkpoint.check_owner)
+        # Once the range is stored, the next run would take any batch with this id in the sink for this batch.
+        self._sink._check_unused(info)
         self._state = replace(self._state, position=cut.position, open_range=cut.range)
         self._checkpoint.save(self._state)
-        self._write(BatchInfo(self._state.stream_id, self._state.batch_id, False, self._checkpoint.check_owner))
+        self._write(info)
         self._commit(began, cut.backlog)
         return cut.backlog > 0
 
     def _write(self, info: BatchInfo) -> None:
         batch = self._state.open_range
         self._series.stage_bytes = 0
-        self._sink.write(Dataset(self._pipeline.reading(self._feed.reader(batch)), self._context), info)
+        try:
+            self._sink.write(Dataset(self._pipeline.reading(self._feed.reader(batch)), self._context), info)
+        except RayTaskError as error:
+            if isinstance(error, FileNotFoundError):  # The source may have deleted a file since the batch was planned.
+                self._feed.check(batch)
+            raise
         if self._series.stage_bytes:
             fitting = self._feed.size(batch) * _BATCH_BYTES // self._series.stage_bytes
             self._limit = max(1, min(self._size_max, fitting))

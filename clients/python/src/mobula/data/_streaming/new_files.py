@@ -3,23 +3,30 @@
 A range is a list of paths below the folder. A position must not grow with the number of files, so it has:
 
 - ``recent``: the hashes of the paths of the latest files that were read.
+- ``sizes``: the sizes with which those files were listed, in the same order. Another size later is an error. It may be
+  missing.
 - ``horizon``: the time and the path of the latest file that was dropped from ``recent``, or None. All files up to the
   horizon have been read.
 - ``older``: the number of the other files up to the horizon, and the XOR of their hashes. A file that arrives with a
   time before the horizon changes them, which is an error. So does a deletion, but it lowers the number.
+- ``arrived``: the latest time at which one of those other files has come into a local folder. It reveals a late file
+  when a deletion hides it. It may be missing. In a bucket, the time of a file is already that of its upload.
 """
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
+import math
 import operator
 import os
 from collections.abc import Callable, Mapping, Sequence
-from functools import reduce
+from functools import cache, reduce
+from posixpath import dirname
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
-from mobula._library_api.storage import Uri
+from mobula._library_api.storage import Store, Uri
 from mobula.data._engine.plan import Node, Stored
 from mobula.data._errors import MessagesExpiredError, StreamError
 from mobula.data._io.paths import Path, Places, has_extension, is_hidden
@@ -67,30 +74,31 @@ class FileFeed:
             raise FileNotFoundError(f"there is no folder {self._folder}: create it before the stream")
 
     def initial_position(self) -> dict[str, Any]:
-        return {"recent": [], "horizon": None, "older": _summary([])}
+        return {"recent": [], "sizes": [], "horizon": None, "older": _summary([]), "arrived": 0}
 
     def _list(self) -> list[_Listed]:
-        infos = [info for info in self._store.listing(self._folder, recursive=True) if info.is_file and info.size]
-        if self._choose is not None:
-            chosen = set(self._choose([info.path for info in infos]))
-            infos = [info for info in infos if info.path in chosen]
-        files = []
-        for info in infos:
+        files = {}
+        for info in self._store.listing(self._folder, recursive=True):
+            if not (info.is_file and info.size):
+                continue
             name = info.path[len(self._folder) :].removeprefix("/")
-            if any(map(is_hidden, name.split("/"))) or (self._extensions and not has_extension(name, self._extensions)):
+            if not self._accepts(name):
                 continue
             digest = hashlib.sha256(os.fsencode(name)).hexdigest()[:16]
-            files.append(_Listed(info.mtime_ns or 0, name, info.size, digest))
-        return sorted(files)
+            files[info.path] = _Listed(info.mtime_ns or 0, name, info.size, digest)
+        chosen = files.keys() if self._choose is None else files.keys() & set(self._choose(list(files)))
+        return sorted(files[path] for path in chosen)
 
     def cut(self, position: Mapping[str, Any], limit: int) -> Cut:
         if not (files := self._list()):  # The folder may only be unmounted, so its files do not count as deleted.
             return Cut([], position, 0)
         recent = set(position["recent"])
+        sizes = dict(zip(position["recent"], position.get("sizes", ()), strict=False))
+        self._check_sizes(files, sizes)
         horizon = position["horizon"] and tuple(position["horizon"])
         others = [file for file in files if file.hash not in recent]
         older = [file for file in others if horizon and file[:2] <= horizon]
-        self._check_older(older, position["older"])
+        self._check_older(older, position)
         new = others[len(older) :]
         taken = _within_bytes(new[:limit])
         recent.update(file.hash for file in taken)
@@ -104,19 +112,70 @@ class FileFeed:
             older += dropped
             if dropped:
                 horizon = max(horizon or dropped[-1][:2], dropped[-1][:2])
-        reached = {"recent": sorted(recent), "horizon": horizon and list(horizon), "older": _summary(older)}
+        sizes |= {file.hash: file.size for file in files if file.hash in recent}
+        reached = {
+            "recent": (hashes := sorted(recent)),
+            "sizes": [sizes.get(each) for each in hashes],
+            "horizon": horizon and list(horizon),
+            "older": _summary(older),
+            "arrived": max(self._arrivals(older).values(), default=0),
+        }
         return Cut([file.name for file in taken], reached, len(new) - len(taken))
 
-    def _check_older(self, older: Sequence[_Listed], expected: Sequence[int]) -> None:
+    def _check_sizes(self, files: Sequence[_Listed], sizes: Mapping[str, int | None]) -> None:
+        for file in files:
+            if (size := sizes.get(file.hash)) not in (None, file.size):
+                raise StreamError(
+                    f"{self._folder}/{file.name} had {size:,} bytes when the stream took it, and now has "
+                    f"{file.size:,}, so some of its rows may not have been read. Move it out of the folder, or rename "
+                    "it to read all of it again. Write each file under a name that starts with a dot, and then give it "
+                    "a name that no file has had"
+                )
+
+    def _arrivals(self, files: Sequence[_Listed]) -> dict[str, int]:
+        """Returns for each local file a time that is not before it came into the folder. A rename sets the ctime."""
+
+        @cache
+        def moved(folder: str) -> int:
+            if not folder:
+                return 0
+            status = os.stat(f"{self._folder}/{folder}")
+            # A file that is added or deleted sets both times of its folder, but a move of the folder sets only one.
+            return max(status.st_ctime_ns if status.st_ctime_ns != status.st_mtime_ns else 0, moved(dirname(folder)))
+
+        arrivals = {}
+        for file in files if self._store.is_local else ():
+            with contextlib.suppress(FileNotFoundError):
+                arrivals[file.name] = max(os.stat(f"{self._folder}/{file.name}").st_ctime_ns, moved(dirname(file.name)))
+        return arrivals
+
+    def _check_older(self, older: Sequence[_Listed], position: Mapping[str, Any]) -> None:
         count, checksum = _summary(older)
-        if count < expected[0] or checksum == expected[1]:
+        expected_count, expected_checksum = position["older"]
+        if checksum == expected_checksum:
             return
-        late = next((file.name for file in older if int(file.hash, 16) == checksum ^ expected[1]), "some files")
+        if count < expected_count:
+            arrived = position.get("arrived", math.inf)
+            if not (late := next((name for name, at in self._arrivals(older).items() if at > arrived), None)):
+                return
+        else:
+            difference = checksum ^ expected_checksum
+            late = next((file.name for file in older if int(file.hash, 16) == difference), "some files")
         raise StreamError(
             f"the stream cannot tell whether it has read {late} in {self._folder}, because it remembers only "
             f"{self._remembered:,} files, which are all newer. Give new files the current time, for example with "
-            "touch, and run the stream again. A larger remembered_files tolerates files that arrive later"
+            "touch, or delete files that were read, and run the stream again. A larger remembered_files tolerates "
+            "files that arrive later"
         )
+
+    def reads(self, store: Store, path: str) -> bool:
+        """Reports whether a file with this path is sure to be a message."""
+        is_below = store.filesystem == self._store.filesystem and path.startswith(f"{self._folder}/")
+        return is_below and self._choose is None and self._accepts(path.removeprefix(f"{self._folder}/"))
+
+    def _accepts(self, name: str) -> bool:
+        is_visible = not any(map(is_hidden, name.split("/")))
+        return is_visible and (not self._extensions or has_extension(name, self._extensions))
 
     def size(self, batch: Sequence[str]) -> int:
         return len(batch)

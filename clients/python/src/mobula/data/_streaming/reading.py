@@ -50,8 +50,8 @@ def read_new_files(
 ) -> Dataset:
     """Returns the present and future files of a folder as an endless dataset, which only a `streaming.Stream` can run.
 
-    Each file is read once, oldest first. It must be complete when it appears, and must not change afterwards. Empty
-    files are skipped, and so are names that start with a dot or an underscore.
+    Each file is read once, oldest first. It must be complete when it appears, and must not change afterwards. A
+    change of its size is an error. Empty files are skipped, and so are names that start with a dot or an underscore.
 
     Args:
         folder: a folder or its URI. The folders within it are read too.

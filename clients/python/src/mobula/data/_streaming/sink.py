@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
@@ -10,6 +11,7 @@ from mobula.data._blocks import formats
 from mobula.data._blocks.formats import BatchFormat
 
 if TYPE_CHECKING:
+    from mobula._library_api.storage import Store
     from mobula.data._dataset import Dataset
 
 
@@ -36,6 +38,13 @@ class StreamSink:
     A run that was taken over may still be writing a batch while its successor writes that batch and later ones.
     """
 
+    def _example_file(self) -> tuple[Store, str] | None:
+        """Returns a path like those of the files that the sink writes, if it is known."""
+        return None
+
+    def _check_unused(self, batch: BatchInfo) -> None:
+        """Raises StreamMismatchError if the destination already has the id of a batch that has not started."""
+
     def is_written(self, batch: BatchInfo) -> bool:
         """Reports whether a repeated batch has taken effect completely. Its input is then not read again."""
         return False
@@ -54,7 +63,14 @@ class FunctionSink(StreamSink):
 
     def write(self, rows: Dataset, batch: BatchInfo) -> None:
         block = rows._collect(rows._plan)
-        if len(block):
-            self._function(
-                formats.to_batch(block, self._batch_format, arrow_types=rows._has_arrow_frames()), batch.batch_id
+        if not len(block):
+            return
+        result = self._function(
+            formats.to_batch(block, self._batch_format, arrow_types=rows._has_arrow_frames()), batch.batch_id
+        )
+        if inspect.iscoroutine(result) or inspect.isgenerator(result):
+            result.close()
+            raise TypeError(
+                f"the sink must finish its work before it returns, but it has returned {result!r}. "
+                "Run a coroutine with asyncio.run, and read a generator to its end"
             )

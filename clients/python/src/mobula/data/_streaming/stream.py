@@ -16,7 +16,9 @@ from mobula.data._dataset import Dataset
 from mobula.data._engine.functions import is_async
 from mobula.data._io.paths import Path, Places
 from mobula.data._streaming.checkpoint import Checkpoint
+from mobula.data._streaming.feed import Feed
 from mobula.data._streaming.loop import Loop
+from mobula.data._streaming.new_files import FileFeed
 from mobula.data._streaming.pipeline import Pipeline
 from mobula.data._streaming.progress import Progress
 from mobula.data._streaming.reporting import Reporter
@@ -85,6 +87,7 @@ class Stream:
         self._context = dataset.context.copy()
         self._name = dataset.name or self._pipeline.feed.name
         self._sink = _as_sink(sink, batch_format)
+        _check_no_cycle(self._pipeline.feed, self._sink)
         self._place = Places(filesystem, self._context.retried_io_errors).resolve(checkpoint_path)
         self._batch_size_max = int(max_batch_size or self._pipeline.feed.batch_size_max)
         self._interval_s = interval_s or self._pipeline.feed.interval_s
@@ -110,7 +113,7 @@ class Stream:
             MessagesExpiredError: if the source has deleted messages that the stream has not processed.
             StreamTakenOverError: if a later run has opened the checkpoint.
             StreamMismatchError: if the checkpoint belongs to another source.
-            StreamCorruptError: if the stored position is damaged.
+            StreamCorruptError: if the stored position is damaged or missing.
         """
         if not self._running.acquire(blocking=False):
             raise RuntimeError("this stream is already running")
@@ -143,7 +146,8 @@ class Stream:
         return Loop(self._pipeline, self._context, self._sink, checkpoint, self._batch_size_max, report)
 
     def _repeat(self, loop: Loop, until_caught_up: bool) -> None:
-        loop.repeat_open_batch()
+        if not self._must_stop:
+            loop.repeat_open_batch()
         while not self._must_stop:
             due = time.monotonic() + self._interval_s
             if loop.run_batch():
@@ -152,6 +156,14 @@ class Stream:
                 return
             while not self._must_stop and (left_s := due - time.monotonic()) > 0:
                 time.sleep(min(left_s, _STOP_CHECK_S))
+
+
+def _check_no_cycle(feed: Feed, sink: StreamSink) -> None:
+    if isinstance(feed, FileFeed) and (file := sink._example_file()) and feed.reads(*file):
+        raise ValueError(
+            f"the sink writes among {feed.identity}, so the stream would read its own output for ever: "
+            "give the sink a folder outside it"
+        )
 
 
 def _as_sink(sink: StreamSink | SinkFunction, batch_format: BatchFormat) -> StreamSink:
