@@ -46,14 +46,18 @@ type Assignment struct {
 	YieldRank int
 }
 
-// Place finds nodes for all bundles of a group, or for none. The result depends only on the known state of the nodes.
+// Place finds nodes for all bundles of a group, or for none.
 func (c *Cluster) Place(g *Group) Assignment {
 	d := c.demandOf(g)
 	if d.unknown != "" {
 		return Assignment{Never: true, Reason: d.unknown}
 	}
-	now := c.pack(g, d, false)
-	if at, _ := now.solve(); at != nil {
+	now, at := c.placeInSample(g, d)
+	if at == nil {
+		now = c.pack(g, d, c.allSlots(), false)
+		at, _ = now.solve()
+	}
+	if at != nil {
 		places := Assignment{Nodes: make([]id.Node, len(at))}
 		for bundle, candidate := range at {
 			places.Nodes[bundle] = now.candidates[candidate].id
@@ -61,13 +65,18 @@ func (c *Cluster) Place(g *Group) Assignment {
 		for i := range d.shapes {
 			for _, bundle := range d.shapes[i].bundles {
 				for _, w := range d.shapes[i].wants {
-					d.columns[w.column].free[now.candidates[at[bundle]].slot] -= w.units
+					slot := now.candidates[at[bundle]].slot
+					c.noteOffer(slot, d.columns[w.column], w.units)
+					d.columns[w.column].free[slot] -= w.units
 				}
 			}
 		}
 		return places
 	}
-	idle := c.pack(g, d, true)
+	if c.fitsIdleSample(g, d) {
+		return Assignment{Reason: now.why()}
+	}
+	idle := c.pack(g, d, c.allSlots(), true)
 	if at, sure := idle.solve(); at == nil && sure {
 		return Assignment{Never: true, Reason: idle.why()}
 	}

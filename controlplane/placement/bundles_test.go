@@ -424,7 +424,7 @@ func TestBundleMovesForABundleThatFitsNowhereElse(t *testing.T) {
 	c := clusterOf(nodes, nodes)
 	// The first bundle prefers node 1.
 	g := &Group{Strategy: strictSpread, From: node16(1), Bundles: bundlesOf(amounts{4, 0}, amounts{0, 1})}
-	p := c.pack(g, c.demandOf(g), true)
+	p := c.pack(g, c.demandOf(g), c.allSlots(), true)
 	p.fitChecks = fitChecksMax
 	if at, sure := p.solve(); at != nil || sure {
 		t.Errorf("a search that is cut short says %v, sure: %t", at, sure)
@@ -447,7 +447,7 @@ func TestSearchAtItsLimitStillFindsAnAssignment(t *testing.T) {
 		bundles = append(bundles, amounts{2 + n, 9 - n})
 	}
 	c, g := clusterOf(nodes, nodes), &Group{Strategy: pack, Bundles: bundlesOf(bundles...)}
-	p := c.pack(g, c.demandOf(g), false)
+	p := c.pack(g, c.demandOf(g), c.allSlots(), false)
 	if at, sure := p.exact(); at != nil || sure {
 		t.Errorf("the complete search says %v, sure: %t", at, sure)
 	}

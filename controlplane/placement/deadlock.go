@@ -74,7 +74,7 @@ func (c *Cluster) fitsWithout(g *Group, groups []*Group) bool {
 	if d.unknown != "" {
 		return false
 	}
-	at, _ := c.pack(g, d, false).solve()
+	at, _ := c.pack(g, d, c.allSlots(), false).solve()
 	return at != nil
 }
 

@@ -46,15 +46,15 @@ type candidate struct {
 	left  float64 // its fraction of the cluster's available units, summed over the resources that the bundles need
 }
 
-// pack prepares a search. If idle is true, the search uses the nodes' total resources instead of their free resources.
-func (c *Cluster) pack(g *Group, d *demand, idle bool) *packing {
+// pack prepares a search among some nodes. If idle is true, the search uses the nodes' total resources instead of their
+// free resources.
+func (c *Cluster) pack(g *Group, d *demand, slots []int, idle bool) *packing {
 	p := &packing{demand: d, strategy: g.Strategy, idle: idle, usableNodes: -1}
-	skip, held := make(map[int]bool, len(g.Avoid)), make(map[id.Node]int, len(g.Taken))
-	for _, nodeID := range g.Avoid {
-		if slot := c.slotOf(nodeID); slot >= 0 && !idle {
-			skip[slot] = true
-		}
+	var skip map[int]bool
+	if !idle {
+		skip = c.slotsOf(g.Avoid)
 	}
+	held := make(map[id.Node]int, len(g.Taken))
 	for _, nodeID := range g.Taken {
 		held[nodeID]++
 	}
@@ -66,13 +66,15 @@ func (c *Cluster) pack(g *Group, d *demand, idle bool) *packing {
 			has[i] = col.total
 		}
 		all := 0.0
-		for _, units := range has[i] {
-			all += float64(max(units, 0))
+		for _, slot := range slots {
+			if slot < len(has[i]) {
+				all += float64(max(has[i][slot], 0))
+			}
 		}
 		parts[i] = 1 / max(all, 1)
 	}
-	p.candidates = make([]candidate, 0, len(c.nodes))
-	for slot := range c.nodes {
+	p.candidates = make([]candidate, 0, len(slots))
+	for _, slot := range slots {
 		if skip[slot] {
 			continue
 		}
@@ -85,7 +87,11 @@ func (c *Cluster) pack(g *Group, d *demand, idle bool) *packing {
 		}
 		p.candidates = append(p.candidates, s)
 	}
-	slices.SortFunc(p.candidates, p.compare)
+	// In a full cluster, each pending group asks again and again. The order does not matter if nothing fits.
+	if free := func(slot int, col *column) int64 { return unitsAt(col.free, slot) }; idle || len(slots) <= scanMax ||
+		slices.ContainsFunc(p.candidates, func(s candidate) bool { return d.fitsOne(s.slot, free) }) {
+		slices.SortFunc(p.candidates, p.compare)
+	}
 	p.room = make([]int64, len(p.candidates)*len(has))
 	for i := range p.candidates {
 		for column, col := range has {

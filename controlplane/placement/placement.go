@@ -29,6 +29,8 @@ type Cluster struct {
 	// selected caches which nodes match a selector. It is cleared when a node is added or removed.
 	selected map[string][]bool
 	turn     int            // where the next search begins, so that equal nodes take turns
+	sampled  int            // where the next sample for a group begins
+	now      int64          // the time of the latest request for a group
 	pending  []pendingGroup // the highest priority first
 }
 
@@ -38,13 +40,15 @@ type node struct {
 	queued   uint32
 	owns     []string             // the resources that the node has
 	reported []*mobulav1.Quantity // the free resources in its last heartbeat
+	offer    offer
 }
 
 // column is one resource, by the slots of the nodes.
 type column struct {
 	total, free []int64
-	owners      int  // the number of nodes that have the resource; the column is deleted at 0
-	selector    bool // it stands for a label selector of bundles
+	owners      int   // the number of nodes that have the resource; the column is deleted at 0
+	kinds       []int // how many of them have each number of resource types
+	selector    bool  // it stands for a label selector of bundles
 }
 
 // New returns a cluster without nodes.
@@ -77,6 +81,7 @@ func (c *Cluster) Put(nodeID id.Node, has []*mobulav1.Quantity, tags map[string]
 		n.owns = append(n.owns, q.GetName())
 	}
 	c.nodes = append(c.nodes, n)
+	c.countKinds(&n, 1)
 	clear(c.selected)
 }
 
@@ -88,6 +93,7 @@ func (c *Cluster) Drop(nodeID id.Node) {
 	}
 	last := len(c.nodes) - 1
 	gone := c.nodes[slot]
+	c.countKinds(&gone, -1)
 	for _, name := range gone.owns {
 		if col := c.columns[name]; col.owners > 1 {
 			col.owners--
@@ -134,6 +140,7 @@ func (c *Cluster) Heartbeat(nodeID id.Node, free []*mobulav1.Quantity, queued ui
 			col.free[slot] = min(q.GetUnits(), col.total[slot])
 		}
 	}
+	c.endOffer(slot)
 }
 
 // Query describes work that needs a node.
@@ -169,7 +176,8 @@ type need struct {
 	part   float64 // 1/units; a division would cost more than all other work for a node
 }
 
-// Find returns nodes that could run the work, sorted by most free capacity and then by fewest queued tasks.
+// Find returns nodes that could run the work, sorted by most free capacity and then by fewest queued tasks. In a
+// large cluster, it stops at the first multiple of scanMax nodes among which it has found enough room.
 func (c *Cluster) Find(q *Query) []Choice {
 	needs := make([]need, 0, len(q.Demand))
 	for _, d := range q.Demand {
@@ -194,6 +202,10 @@ func (c *Cluster) Find(q *Query) []Choice {
 	c.turn = (c.turn + 1) % len(c.nodes)
 	var best []Choice
 	for i := first; i < end; i++ {
+		if i > first && i%scanMax == 0 && suffice(best, q) {
+			c.turn = (c.turn + i) % len(c.nodes)
+			break
+		}
 		slot := i
 		if end-first > 1 {
 			if slot += c.turn; slot >= len(c.nodes) {
@@ -212,6 +224,11 @@ func (c *Cluster) Find(q *Query) []Choice {
 	}
 	subtractCapacity(best, needs, q.Tasks)
 	return best
+}
+
+// suffice reports whether there are as many choices as a query asks for, and each has room now.
+func suffice(best []Choice, q *Query) bool {
+	return len(best) == q.Nodes && best[len(best)-1].Tasks > 0
 }
 
 // slotOf returns the index of a node, or -1 if the node is not known.

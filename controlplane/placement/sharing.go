@@ -27,6 +27,7 @@ func (g *Group) precedes(other *Group) bool {
 // PlaceInTurn is Place for a cluster that jobs share. The group does not get resources into which a pending group that
 // precedes it fits. If it may wait, it can get resources that running tasks hold. now is the time in nanoseconds.
 func (c *Cluster) PlaceInTurn(g *Group, now int64) Assignment {
+	c.now = now
 	c.pending = slices.DeleteFunc(c.pending, func(p pendingGroup) bool {
 		return p.ID == g.ID || p.until <= now || p.until > now+pendingNs
 	})
