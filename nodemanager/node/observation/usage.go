@@ -17,6 +17,10 @@ import (
 // spillEventInterval is the least time between two events about spilling.
 const spillEventInterval = time.Minute
 
+// idleSamplesPerReading is how many samples share one reading of the machine while the node has no workers. The reading
+// is most of what an idle node costs.
+const idleSamplesPerReading = 5
+
 // UsageSampler samples the node's use once a second, and measures its workers on request. It reads the system's files
 // without the node's lock. Run, WatchGPUs and Report take that lock, and the other methods need it.
 type UsageSampler struct {
@@ -27,6 +31,7 @@ type UsageSampler struct {
 
 	series    activity.Series
 	previous  usageReading
+	machine   machineReading
 	gpus      activity.GPULoad             // the latest reading; zero if the load is not known
 	processes map[id.Worker]processReading // the latest reading of each live worker
 
@@ -37,9 +42,26 @@ type UsageSampler struct {
 // usageReading is a reading of counters. The difference between two readings gives rates.
 type usageReading struct {
 	at       int64 // on the node's clock
+	returned uint64
+}
+
+// machineReading is a reading of the system.
+type machineReading struct {
+	at       time.Time
 	cpu      machine.CPUTime
 	memory   machine.Memory
-	returned uint64
+	cpusUsed float64 // between the previous reading and this one
+}
+
+// next reads the system again.
+func (before machineReading) next(m *machine.Machine) machineReading {
+	r := machineReading{at: time.Now()}
+	r.cpu, _ = m.CPUTime()   // If the system does not report a figure, it stays 0.
+	r.memory, _ = m.Memory() // Likewise.
+	if elapsed := r.at.Sub(before.at).Seconds(); !before.at.IsZero() && elapsed > 0 {
+		r.cpusUsed = min(max(0, (r.cpu.Busy-before.cpu.Busy).Seconds()/elapsed), r.cpu.CPUs)
+	}
+	return r
 }
 
 // processReading is a reading of a worker's process.
@@ -51,29 +73,31 @@ type processReading struct {
 
 // Run takes samples until the node closes.
 func (us *UsageSampler) Run() {
-	m := machine.This()
+	m := machine.This().ForSampling()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for {
+	var r machineReading
+	for n, idle := 0, false; ; n++ {
 		select {
 		case <-us.Ctx.Done():
 			return
 		case <-timer.C:
 		}
-		var r usageReading
-		r.cpu, _ = m.CPUTime()   // If the system does not report a figure, it stays 0.
-		r.memory, _ = m.Memory() // Likewise.
+		if !idle || n%idleSamplesPerReading == 1 { // The first rate needs a second reading.
+			r = r.next(m)
+		}
 		now := time.Now()
 		us.Loop.BeginEvent()
-		us.sample(r, now.Round(time.Second).Unix())
+		us.machine, idle = r, us.workers.Len() == 0
+		us.sample(now.Round(time.Second).Unix())
 		us.Loop.Unlock()
 		timer.Reset(time.Until(now.Round(time.Second).Add(time.Second)))
 	}
 }
 
-// sample completes a reading of the system, and adds the sample of the time since the previous reading.
-func (us *UsageSampler) sample(r usageReading, unixS int64) {
-	r.at, r.returned = us.Loop.Now(), us.activity.ReturnedCount()
+// sample adds the sample of the time since the previous one.
+func (us *UsageSampler) sample(unixS int64) {
+	r := usageReading{at: us.Loop.Now(), returned: us.activity.ReturnedCount()}
 	before := us.previous
 	us.previous = r
 	if before.at == 0 || r.at == before.at {
@@ -83,10 +107,10 @@ func (us *UsageSampler) sample(r usageReading, unixS int64) {
 	reserved := func(c resource.Column) float64 { return float64(l.Total(c)-l.Free(c)) / kernel.Unit }
 	us.series.Add(activity.Sample{
 		UnixS:          unixS,
-		CPUsUsed:       min(max(0, (r.cpu.Busy-before.cpu.Busy).Seconds()/elapsed), r.cpu.CPUs),
+		CPUsUsed:       us.machine.cpusUsed,
 		CPUsReserved:   reserved(resource.CPU),
 		GPUsReserved:   reserved(resource.GPU),
-		MemoryBytes:    float64(r.memory.Used),
+		MemoryBytes:    float64(us.machine.memory.Used),
 		StoreBytes:     float64(store.ObjectBytes),
 		SpilledBytes:   float64(store.DiskBytes),
 		TasksPerSecond: float64(r.returned-before.returned) / elapsed,
@@ -113,9 +137,9 @@ func (us *UsageSampler) Report(r *mobulav1.GetUsageRequest) *mobulav1.NodeUsage 
 	us.Loop.Lock()
 	u := &mobulav1.NodeUsage{
 		NodeId:                 bytes.Clone(us.ID[:]),
-		Cpus:                   us.previous.cpu.CPUs,
+		Cpus:                   us.machine.cpu.CPUs,
 		Gpus:                   float64(us.Sched.Ledger().Total(resource.GPU)) / kernel.Unit,
-		MemoryCapacityBytes:    float64(us.previous.memory.Total),
+		MemoryCapacityBytes:    float64(us.machine.memory.Total),
 		StoreCapacityBytes:     float64(us.Config.StoreBytes),
 		CpusOffered:            new(float64(us.Sched.Ledger().Total(resource.CPU)) / kernel.Unit),
 		GpuMemoryCapacityBytes: us.gpus.MemoryCapacityBytes,

@@ -37,6 +37,9 @@ type Table struct {
 // All yields the workers in no particular order.
 func (wt *Table) All() iter.Seq2[id.Worker, *kernel.Worker] { return maps.All(wt.byID) }
 
+// Len returns the number of workers.
+func (wt *Table) Len() int { return len(wt.byID) }
+
 // Get returns the worker with that id, or nil.
 func (wt *Table) Get(key id.Worker) *kernel.Worker { return wt.byID[key] }
 
