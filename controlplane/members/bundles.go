@@ -1,6 +1,8 @@
 package members
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -23,6 +25,8 @@ const (
 	usageJobsMax = 16
 	// silenceMax is after how long without a heartbeat a node gets no new bundles. A node sends one every second.
 	silenceMax = 2 * time.Second
+	// silenceCheckInterval is the least time between two searches for such nodes. A search visits every node.
+	silenceCheckInterval = 100 * time.Millisecond
 )
 
 // PlaceBundles selects nodes for the bundles of a placement group.
@@ -52,19 +56,29 @@ func (m *Members) PlaceBundles(r *mobulav1.PlaceBundlesRequest) (*mobulav1.Place
 	return resp, nil
 }
 
+// silence is the result of the latest search for silent nodes.
+type silence struct {
+	checked time.Time
+	newest  time.Time // the latest heartbeat of any node at that time
+	nodes   []id.Node
+}
+
 // silent returns the nodes whose last heartbeat is silenceMax older than the latest of any node. Comparing them with
 // each other keeps a pause of this server from making all nodes silent. The caller holds mu.
-func (m *Members) silent() (nodes []id.Node) {
-	var newest time.Time
-	for _, at := range m.members {
-		newest = latest(newest, at.lastHeartbeat)
+func (m *Members) silent() []id.Node {
+	s := &m.silence
+	isHeard := func(who id.Node) bool {
+		at := m.members[who]
+		return at == nil || at.lastHeartbeat.IsZero() || s.newest.Sub(at.lastHeartbeat) <= silenceMax
 	}
-	for who, at := range m.members {
-		if !at.lastHeartbeat.IsZero() && newest.Sub(at.lastHeartbeat) > silenceMax {
-			nodes = append(nodes, who)
+	if now := time.Now(); now.Sub(s.checked) >= silenceCheckInterval {
+		*s = silence{checked: now, nodes: slices.Collect(maps.Keys(m.members))}
+		for _, at := range m.members {
+			s.newest = latest(s.newest, at.lastHeartbeat)
 		}
 	}
-	return nodes
+	s.nodes = slices.DeleteFunc(s.nodes, isHeard)
+	return s.nodes
 }
 
 // groupOf validates a request and converts it.

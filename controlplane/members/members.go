@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -22,6 +23,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/accelerator"
 	"github.com/mobula-dev/mobula/internal/deaths"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
 
 const (
@@ -49,7 +51,12 @@ type Members struct {
 	term    uint64    // the term in which it leads; another server may have led between two checks
 	checked time.Time
 
+	synced    uint64                    // the revision up to which syncNodes has read
+	deaths    map[id.Node]deaths.Digest // of the records that have a dead epoch
+	allDeaths deaths.Digest
+
 	settlement settlement
+	silence    silence
 }
 
 // member is one epoch of a live node.
@@ -73,6 +80,7 @@ func Open(s shardcore.Local, lease time.Duration, log *slog.Logger) *Members {
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &Members{
 		shard: s, lease: lease, log: log, stop: cancel, members: make(map[id.Node]*member), cluster: placement.New(),
+		deaths: make(map[id.Node]deaths.Digest),
 	}
 	_, _ = rand.Read(m.clientID[:]) // never fails: crypto/rand ends the process instead
 	if lease > 0 {
@@ -226,25 +234,44 @@ func (m *Members) check(now time.Time) (lost []*mobulav1.MarkNodeDead) {
 	return lost
 }
 
-// syncNodes adds the nodes that have registered but sent no heartbeat yet, and forgets the dead ones. It returns the
-// digest of all deaths. The caller holds mu.
-func (m *Members) syncNodes() (all deaths.Digest) {
-	nodes, err := m.shard.Stale().Records(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES})
+// syncNodes adds the nodes that have registered but sent no heartbeat yet, and forgets the dead ones. It reads only the
+// changes since its last call, if the shard still has them. The caller holds mu.
+func (m *Members) syncNodes() {
+	all := []topic.Topic{topic.AllNodes}
+	events, through, err := m.shard.ChangesOf(all, m.synced, math.MaxUint64, math.MaxInt)
+	view := m.shard.Stale()
 	if err != nil {
-		panic("invariant: the table of nodes has a prefix: " + err.Error())
-	}
-	for r := range nodes {
-		record := r.GetNode()
-		who := id.Node(record.GetRef().GetNodeId())
-		all ^= deaths.Of(record)
-		if record.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
-			m.enter(who, record)
-		} else if m.members[who] != nil {
-			delete(m.members, who)
-			m.cluster.Drop(who)
+		clear(m.deaths)
+		m.allDeaths, m.synced = 0, view.Revision()
+		for who := range m.members {
+			m.syncNode(view, who)
 		}
+		for r := range view.RecordsOf(all) {
+			m.syncNode(view, id.Node(r.GetNode().GetRef().GetNodeId()))
+		}
+		return
 	}
-	return all
+	m.synced = through
+	for _, e := range events {
+		m.syncNode(view, id.Node(e.GetKey().GetId()))
+	}
+}
+
+// syncNode makes a member agree with its record. The caller holds mu.
+func (m *Members) syncNode(view *state.View, who id.Node) {
+	found, _ := view.Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: who[:]}) // The key is valid.
+	record := found.GetNode()
+	digest := deaths.Of(record)
+	m.allDeaths ^= m.deaths[who] ^ digest
+	if m.deaths[who] = digest; digest == 0 {
+		delete(m.deaths, who)
+	}
+	if record != nil && record.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
+		m.enter(who, record)
+	} else if m.members[who] != nil {
+		delete(m.members, who)
+		m.cluster.Drop(who)
+	}
 }
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

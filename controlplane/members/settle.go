@@ -20,7 +20,8 @@ type settlement struct {
 // never counts as settled, because a node may have died before it could report that set. The caller holds mu.
 func (m *Members) isSettled(handled deaths.Digest, now time.Time) bool {
 	if s := m.settlement; now.Sub(s.checked) >= settleCheckInterval {
-		s = settlement{checked: now, deaths: m.syncNodes(), settled: true}
+		m.syncNodes()
+		s = settlement{checked: now, deaths: m.allDeaths, settled: true}
 		for _, at := range m.members {
 			s.settled = s.settled && at.handled == s.deaths
 		}

@@ -36,10 +36,11 @@ const DefaultMaxStreams = 8 * state.MaxLiveNodes
 // Handler implements ControlPlaneService.
 type Handler struct {
 	mobulav1.UnimplementedControlPlaneServiceServer
-	store      Store
-	members    *members.Members
-	maxStreams int64
-	streams    atomic.Int64 // Streams that are open.
+	store         Store
+	members       *members.Members
+	maxStreams    int64
+	streams       atomic.Int64 // Streams that are open.
+	prefixWatches atomic.Int64 // Those of them that watch a prefix.
 }
 
 // New returns a handler for a store and its members. It serves at most maxStreams streams at a time; 0 is

@@ -16,7 +16,7 @@ type Store interface {
 	// Read returns views that hold all that was acknowledged before the call: of shard 0, and with spread of all
 	// shards.
 	Read(ctx context.Context, spread bool) (state.Views, error)
-	// Local returns this server's replicas of the shards, from 0. They share the signal behind Changed.
+	// Local returns this server's replicas of the shards, from 0. They share the signal behind Changed and Subscribe.
 	Local() []shardcore.Local
 	// Err says why this server's replicas may be falling behind, so that streams end and their clients turn elsewhere.
 	// The signal is fired when it stops being nil.

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"iter"
 	"time"
 
 	"google.golang.org/grpc"
@@ -12,6 +13,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
 
 // WatchRecords streams changes. A watch holds only a position in the shard's history. A slow client fills only the
@@ -23,6 +25,12 @@ func (h *Handler) WatchRecords(
 		return err
 	}
 	defer h.streams.Add(-1)
+	w := &watch{handler: h, stream: stream, key: req.GetPrefix()}
+	if len(req.GetTopics())+len(req.GetNewTopics()) > 0 {
+		return w.watchTopics(stream.Context(), req)
+	}
+	h.prefixWatches.Add(1)
+	defer h.prefixWatches.Add(-1)
 	prefix, err := state.Prefix(req.GetPrefix())
 	switch {
 	case err != nil:
@@ -42,9 +50,7 @@ func (h *Handler) WatchRecords(
 	if req.GetShard() >= uint32(len(views)) || (req.Shard == nil && len(views) > 1) {
 		return status.Errorf(codes.InvalidArgument, "the table is in shards 0 to %d: name one of them", len(views)-1)
 	}
-	w := &watch{
-		handler: h, shard: h.store.Local()[req.GetShard()], stream: stream, key: req.GetPrefix(), prefix: prefix,
-	}
+	w.shard, w.prefix = h.store.Local()[req.GetShard()], prefix
 	if w.at, w.told = req.GetAfterRevision(), req.GetAfterRevision(); w.at == 0 {
 		v := views[req.GetShard()]
 		if req.GetIncludeExisting() {
@@ -78,16 +84,21 @@ func (w *watch) send(resp *mobulav1.WatchRecordsResponse) error {
 	return w.stream.Send(resp)
 }
 
-// sendExisting sends the existing records as puts.
+// sendExisting sends the existing records with the watch's prefix.
 func (w *watch) sendExisting(v *state.View) error {
 	records, err := v.Records(w.key)
 	if err != nil {
 		return Status(err)
 	}
+	return w.sendRecords(records, v.Revision())
+}
+
+// sendRecords sends the records that exist at a revision as puts.
+func (w *watch) sendRecords(records iter.Seq[*mobulav1.Record], revision uint64) error {
 	piece, size := &mobulav1.WatchRecordsResponse{}, 0
 	for record := range records {
 		event := &mobulav1.RecordEvent{
-			Type: mobulav1.EventType_EVENT_TYPE_PUT, Key: state.KeyOf(record), Record: record, Revision: v.Revision(),
+			Type: mobulav1.EventType_EVENT_TYPE_PUT, Key: state.KeyOf(record), Record: record, Revision: revision,
 		}
 		piece.Events = append(piece.Events, event)
 		if size += event.SizeVT(); size < pieceBytes {
@@ -124,7 +135,11 @@ func (w *watch) follow(ctx context.Context) error {
 			idle = false
 			continue
 		}
-		if err := w.handler.wait(ctx, changed, idle); err != nil {
+		if pause := time.Duration(w.handler.prefixWatches.Load()) * idlePausePerWatch; idle &&
+			pause >= shortestIdlePause {
+			time.Sleep(pause)
+		}
+		if err := w.handler.wait(ctx, changed); err != nil {
 			return err
 		}
 		idle = true
@@ -150,20 +165,16 @@ func (w *watch) sendEvents(events []*mobulav1.RecordEvent, upTo uint64) error {
 	return w.send(&mobulav1.WatchRecordsResponse{Events: events[first:], Revision: upTo})
 }
 
-// Every entry of the log wakes every stream, although few entries concern it. So a stream that was woken in vain pauses
-// for idlePausePerStream times the number of open streams. Idle streams then cost the same in a cluster of any size. A
-// pause below shortestIdlePause is left out.
-const idlePausePerStream, shortestIdlePause = 50 * time.Microsecond, 2 * time.Millisecond
+// Every entry of the log wakes every watch of a prefix, although few entries concern it. So a watch that was woken in
+// vain pauses for idlePausePerWatch times the number of such watches. Their total cost then does not depend on their
+// number. A pause below shortestIdlePause is left out.
+const idlePausePerWatch, shortestIdlePause = 50 * time.Microsecond, 2 * time.Millisecond
 
-// wait waits for the next change, or returns the status with which the stream ends. idle says that the last change has
-// not concerned the stream.
-func (h *Handler) wait(ctx context.Context, changed <-chan struct{}, idle bool) error {
+// wait waits for the next change, or returns the status with which the stream ends.
+func (h *Handler) wait(ctx context.Context, changed <-chan struct{}) error {
 	s := h.store
 	if err := s.Err(); err != nil {
 		return Status(err)
-	}
-	if pause := time.Duration(h.streams.Load()) * idlePausePerStream; idle && pause >= shortestIdlePause {
-		time.Sleep(pause)
 	}
 	select {
 	case <-changed:
@@ -188,10 +199,11 @@ func (h *Handler) WatchEffects(
 		return Status(err)
 	}
 	var sent [state.MaxShards]uint64
-	for woken := false; ; woken = true {
-		before := sent
-		// In this order, or a change in between would go unnoticed until the next one.
-		changed := h.store.Local()[0].Changed()
+	var node [16]byte
+	copy(node[:], req.GetNode().GetNodeId())
+	changed, cancel := h.store.Local()[0].Subscribe([]topic.Topic{topic.EffectsOf(node)})
+	defer cancel()
+	for {
 		shards := h.store.Local()
 		if !shards[0].Stale().Alive(req.GetNode()) {
 			return status.Errorf(codes.FailedPrecondition, "node %x has no live epoch %d: register again",
@@ -206,7 +218,7 @@ func (h *Handler) WatchEffects(
 				sent[i] = piece[len(piece)-1].GetId()
 			}
 		}
-		if err := h.wait(stream.Context(), changed, woken && sent == before); err != nil {
+		if err := h.wait(stream.Context(), changed); err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/mobula-dev/mobula/controlplane/shardcore"
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
 
 // Stale returns what this server has applied. It works without a leader.
@@ -38,4 +39,16 @@ func (s *Shard) Changes(
 	after uint64, table mobulav1.Table, prefix string, maxBytes int,
 ) ([]*mobulav1.RecordEvent, uint64, error) {
 	return s.fsm.Changes(after, table, prefix, maxBytes)
+}
+
+// Subscribe implements shardcore.Local.
+func (s *Shard) Subscribe(topics []topic.Topic) (changed <-chan struct{}, cancel func()) {
+	return s.fsm.Subscribe(topics)
+}
+
+// ChangesOf implements shardcore.Local.
+func (s *Shard) ChangesOf(
+	topics []topic.Topic, after, through uint64, maxBytes int,
+) ([]*mobulav1.RecordEvent, uint64, error) {
+	return s.fsm.ChangesOf(topics, after, through, maxBytes)
 }

@@ -7,39 +7,15 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
-
-// Signal wakes all that wait for the next change of something. The zero Signal is ready for use.
-type Signal struct {
-	mu sync.Mutex
-	ch chan struct{} // guarded by mu; nil while nobody waits.
-}
-
-// Wait returns a channel that is closed by the next Fire. Look at the thing after calling Wait, not before.
-func (s *Signal) Wait() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ch == nil {
-		s.ch = make(chan struct{})
-	}
-	return s.ch
-}
-
-// Fire wakes those that wait.
-func (s *Signal) Fire() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ch != nil {
-		close(s.ch)
-		s.ch = nil
-	}
-}
 
 // DefaultHistoryBytes is how many bytes of changes a shard keeps for watchers, unless it is told otherwise.
 const DefaultHistoryBytes = 16 << 20
 
-// changeOverhead is what a change costs in memory beside its record, roughly.
-const changeOverhead = 256
+// changeOverhead is roughly what a change costs in memory beside its record, and topicOverhead is what each of its
+// topics adds.
+const changeOverhead, topicOverhead = 256, 64
 
 // history holds the newest changes, for watchers. A watcher is a position in it and has no buffer of its own, so that
 // the memory for all watchers is one bound, and a slow one costs nothing until it has lost its place.
@@ -52,9 +28,12 @@ type history struct {
 	bytes   int
 	floor   uint64 // Changes up to this revision are forgotten.
 	latest  uint64 // Revision of the state after the last entry.
+	topics  topicHistory
 }
 
-func changeSize(c *state.Change) int { return c.Event.SizeVT() + changeOverhead }
+func changeSize(c *state.Change) int {
+	return c.Event.SizeVT() + changeOverhead + len(c.Topics)*topicOverhead
+}
 
 // append adds the changes of one entry and forgets the oldest ones beyond the limit, whole revisions at a time.
 func (h *history) append(changes []state.Change, revision uint64) {
@@ -63,12 +42,14 @@ func (h *history) append(changes []state.Change, revision uint64) {
 	h.latest = revision
 	for i := range changes {
 		h.bytes += changeSize(&changes[i])
+		h.topics.add(&changes[i])
 	}
 	h.changes = append(h.changes, changes...)
 	for h.bytes > h.limit && h.head < len(h.changes) {
 		h.floor = h.changes[h.head].Event.GetRevision()
 		for h.head < len(h.changes) && h.changes[h.head].Event.GetRevision() == h.floor {
 			h.bytes -= changeSize(&h.changes[h.head])
+			h.topics.forget(&h.changes[h.head])
 			h.changes[h.head] = state.Change{}
 			h.head++
 		}
@@ -84,7 +65,7 @@ func (h *history) reset(revision uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.changes, h.head, h.bytes = nil, 0, 0
-	h.floor, h.latest = revision, revision
+	h.floor, h.latest, h.topics = revision, revision, newTopicHistory(revision)
 }
 
 // after returns the changes of a table after a revision whose keys begin with prefix, up to about maxBytes, and the
@@ -115,4 +96,16 @@ func (h *history) after(
 		}
 	}
 	return events, h.latest, nil
+}
+
+// ofTopics is like after, for the changes of some topics up to a revision.
+func (h *history) ofTopics(
+	topics []topic.Topic, after, through uint64, maxBytes int,
+) ([]*mobulav1.RecordEvent, uint64, error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if after > h.latest {
+		return nil, 0, ErrForgotten
+	}
+	return h.topics.between(after, min(through, h.latest), topics, maxBytes)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
 
 // Local is this process's copy of a shard: a shard.Shard or a [Memory]. Its methods may be called from any goroutine.
@@ -27,6 +28,11 @@ type Local interface {
 	// revisions up to about maxBytes, and the revision up to which they are complete. It returns ErrForgotten if the
 	// revision is too old or unknown.
 	Changes(after uint64, table mobulav1.Table, prefix string, maxBytes int) ([]*mobulav1.RecordEvent, uint64, error)
+	// Subscribe is like Changed for the entries that concern some topics (see [Signal.Subscribe]).
+	Subscribe(topics []topic.Topic) (changed <-chan struct{}, cancel func())
+	// ChangesOf is like Changes for the changes of some topics up to the revision through. It returns ErrForgotten only
+	// if one of these topics may have lost a change.
+	ChangesOf(topics []topic.Topic, after, through uint64, maxBytes int) ([]*mobulav1.RecordEvent, uint64, error)
 	// Status returns this copy's progress and role.
 	Status() Status
 	// Closing returns a channel that is closed when the shard begins to close.

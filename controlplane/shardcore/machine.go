@@ -11,6 +11,7 @@ import (
 
 	"github.com/mobula-dev/mobula/controlplane/state"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
 
 // Machine applies log entries to a shard's state. One goroutine at a time calls Apply and Replace, and any goroutine
@@ -37,7 +38,8 @@ func NewMachine(s *state.State, index uint64, historyBytes int, changed *Signal)
 // Apply applies one committed entry. An entry that cannot be understood halts the machine: whatever is committed after
 // it stays in the log, for a newer build to apply.
 func (m *Machine) Apply(index uint64, data []byte) ([]*mobulav1.BatchResult, error) {
-	defer m.changed.Fire()
+	var out state.Outcome
+	defer func() { m.changed.FireFor(out.Topics) }()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.halted != nil {
@@ -48,8 +50,7 @@ func (m *Machine) Apply(index uint64, data []byte) ([]*mobulav1.BatchResult, err
 		m.halted = fmt.Errorf("log entry %d: %w", index, err)
 		return nil, m.halted
 	}
-	out, err := m.state.Apply(entry)
-	if err != nil {
+	if out, err = m.state.Apply(entry); err != nil {
 		m.halted = fmt.Errorf("log entry %d: %w", index, err)
 		return nil, m.halted
 	}
@@ -100,4 +101,16 @@ func (m *Machine) Changes(
 	after uint64, table mobulav1.Table, prefix string, maxBytes int,
 ) ([]*mobulav1.RecordEvent, uint64, error) {
 	return m.history.after(after, table, prefix, maxBytes)
+}
+
+// Subscribe implements the method of Local.
+func (m *Machine) Subscribe(topics []topic.Topic) (changed <-chan struct{}, cancel func()) {
+	return m.changed.Subscribe(topics)
+}
+
+// ChangesOf implements the method of Local.
+func (m *Machine) ChangesOf(
+	topics []topic.Topic, after, through uint64, maxBytes int,
+) ([]*mobulav1.RecordEvent, uint64, error) {
+	return m.history.ofTopics(topics, after, through, maxBytes)
 }

@@ -4,11 +4,12 @@ import (
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
 
 // The record of a placement group decides whether the group exists, which node manages it, and where its bundles are
-// (ADR 55). Every node watches these records. The manager writes the hosts, and each host answers whether it has
-// reserved its bundles.
+// (ADR 55). The manager and the hosts watch the record. The manager writes the hosts, and each host answers whether it
+// has reserved its bundles.
 //
 // Invariants:
 //   - The manager and the hosts of a group are alive. A removed group has neither.
@@ -86,8 +87,8 @@ func (s *State) updateGroup(c *mobulav1.GroupRecord) *mobulav1.CommandResult {
 	return ok()
 }
 
-// answerGroup passes a host's answer on to the manager. It changes no record, because every node would be sent that
-// record once for each host.
+// answerGroup passes a host's answer on to the manager. It changes no record, because every host would be sent that
+// record once for each other host.
 func (s *State) answerGroup(c *mobulav1.GroupAnswer) *mobulav1.CommandResult {
 	g, refused := s.liveGroup(c.GetGroupId())
 	if refused != nil {
@@ -210,8 +211,8 @@ func (s *State) pruneGroups() {
 		key := s.removedGroups.first()
 		g, _ := s.groups.get(key[len(key)-idSize:])
 		s.indexGroup(g, false)
-		s.groups.delete(string(g.GetGroupId()))
 		s.deleted(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Id: g.GetGroupId()})
+		s.groups.delete(string(g.GetGroupId()))
 	}
 }
 
@@ -275,6 +276,9 @@ func (s *State) indexGroup(g *mobulav1.GroupRecord, in bool) {
 	}
 	if !g.GetDetached() {
 		index(&s.groupsByJob, string(g.GetJobId())+id, in)
+	}
+	if topic.IsDamaged(g) {
+		index(&s.damagedGroups, id, in)
 	}
 	if g.GetManager() == nil {
 		index(&s.unmanagedGroups, id, in)

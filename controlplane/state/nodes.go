@@ -194,9 +194,10 @@ func (s *State) prune() {
 	for s.deadNodes.len() > int(s.limits.GetDeadNodes()) {
 		key := s.deadNodes.first()
 		id := key[len(key)-idSize:]
-		s.deadNodes.delete(key)
-		s.nodes.delete(id)
+		node, _ := s.nodes.get(id)
 		s.deleted(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: []byte(id)})
+		s.indexNode(node, false)
+		s.nodes.delete(id)
 	}
 	for s.endedJobs.len() > int(s.limits.GetEndedJobs()) {
 		s.forgetJob(s.endedJobs.first())

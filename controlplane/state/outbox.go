@@ -1,14 +1,24 @@
 package state
 
-import mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+import (
+	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
+)
 
 // addEffect puts an effect into the outbox, numbered.
 func (s *State) addEffect(e *mobulav1.Effect) {
 	s.advance()
 	s.lastEffect++
-	s.effects = true
+	s.wakeEffectsOf(e.GetNode())
 	e.Id = s.lastEffect
 	s.outbox.set(string(e.GetNode().GetNodeId())+ordinal(e.GetId()), e)
+}
+
+// wakeEffectsOf has the stream of a node's effects look at the state after this entry.
+func (s *State) wakeEffectsOf(node *mobulav1.NodeRef) {
+	var id [idSize]byte
+	copy(id[:], node.GetNodeId())
+	s.effects = append(s.effects, topic.EffectsOf(id))
 }
 
 // roomForEffects refuses a command that would add n effects to a full outbox. A drain, the end of a job and the answer

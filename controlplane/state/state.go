@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
 
 // ErrHalt is matched by every HaltError.
@@ -29,6 +30,8 @@ type Change struct {
 	Key   string
 	// Event is what watchers are sent. It is shared and must not be changed.
 	Event *mobulav1.RecordEvent
+	// Topics are those that the record was in before the change, or is in after it. Each occurs once.
+	Topics []topic.Topic
 }
 
 // Outcome is what applying an entry did.
@@ -37,8 +40,8 @@ type Outcome struct {
 	Results []*mobulav1.BatchResult
 	// Changes are in the order in which they happened; those of one command share a revision. Lineage is left out.
 	Changes []Change
-	// Effects says whether there are new effects.
-	Effects bool
+	// Topics are those of the changes, and topic.EffectsOf each node whose stream of effects may have news.
+	Topics []topic.Topic
 }
 
 // State is the state of one shard. It is not safe for concurrent use: one goroutine applies, and takes Views for
@@ -54,7 +57,7 @@ type State struct {
 	sender  *mobulav1.NodeRef // The node that has sent the batch, or nil.
 	mutated bool              // Whether the command has advanced the revision.
 	changes []Change
-	effects bool
+	effects []topic.Topic // Of the nodes that have new effects, or whose records have changed.
 
 	affectedJobs   []string // The jobs whose detached actors the command has changed.
 	affectedActors []string // The detached actors that may have begun or ceased to wait, or may need another offer.
@@ -111,7 +114,7 @@ func (s *State) Apply(entry *mobulav1.LogEntry) (Outcome, error) {
 		return Outcome{}, err
 	}
 	before := s.revision
-	s.now, s.version, s.changes, s.effects = entry.GetTimeUnixNs(), entry.GetVersion(), nil, false
+	s.now, s.version, s.changes, s.effects = entry.GetTimeUnixNs(), entry.GetVersion(), nil, nil
 	if s.version >= 4 {
 		s.convertGroupKeys()
 	}
@@ -123,8 +126,11 @@ func (s *State) Apply(entry *mobulav1.LogEntry) (Outcome, error) {
 	if s.version >= 8 && s.revision/sweepDeadEvery != before/sweepDeadEvery {
 		sweepDeadNodes(s)
 	}
-	out.Changes, out.Effects = s.changes, s.effects
-	s.changes, s.sender = nil, nil
+	for _, c := range s.changes {
+		s.effects = append(s.effects, c.Topics...)
+	}
+	out.Changes, out.Topics = s.changes, topic.Unique(s.effects)
+	s.changes, s.effects, s.sender = nil, nil, nil
 	return out, nil
 }
 

@@ -6,16 +6,18 @@ import (
 	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/topic"
 )
 
 // indexes is derived from tables: it is not in snapshots but built again from them. Only the set and delete methods
 // below write tables that have an index, so the two agree.
 type indexes struct {
+	topicIndexes
+
 	liveActorsByJob  tree[struct{}] // job, actor
 	detachedByJob    tree[struct{}] // job, detached actor that is alive or waiting
 	waitingActors    tree[struct{}] // actor
 	liveActorsByNode tree[struct{}] // node epoch, actor
-	liveJobsByNode   tree[struct{}] // node epoch, job
 	lineageByJob     tree[struct{}] // job, task
 	lineageByOwner   tree[struct{}] // node epoch, task; records before version 5 have no owner
 	idleClients      tree[struct{}] // last batch, client
@@ -28,8 +30,6 @@ type indexes struct {
 	checkpointsByJob tree[struct{}] // job, actor
 	checkpointBytes  uint64
 
-	groupsByJob       tree[struct{}] // job, live group that is not detached
-	groupsByNode      tree[struct{}] // node epoch, group that it manages or hosts
 	unmanagedGroups   tree[struct{}] // live group
 	removedGroups     tree[struct{}] // revision of the removal, group
 	liveGroupBytes    int
@@ -62,6 +62,7 @@ func index(t *tree[struct{}], key string, in bool) {
 }
 
 func (s *State) indexNode(r *mobulav1.NodeRecord, in bool) {
+	s.indexNodeTopics(r, in)
 	if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
 		index(&s.deadNodes, ordinal(r.GetEndedRevision())+string(r.GetRef().GetNodeId()), in)
 	}
@@ -73,6 +74,7 @@ func (s *State) setNode(r *mobulav1.NodeRecord) {
 		s.indexNode(old, false)
 	}
 	s.nodes.set(id, r)
+	s.wakeEffectsOf(r.GetRef())
 	s.indexNode(r, true)
 }
 
@@ -173,10 +175,11 @@ func (s *State) setClient(r *mobulav1.ClientRecord) {
 func (s *State) put(record *mobulav1.Record) {
 	revision := s.advance()
 	key := KeyOf(record)
+	before := s.topicsOf(key)
 	s.store(record)
 	s.changes = append(s.changes, Change{key.GetTable(), encodeKey(key), &mobulav1.RecordEvent{
 		Type: mobulav1.EventType_EVENT_TYPE_PUT, Key: key, Record: record, Revision: revision,
-	}})
+	}, topic.Unique(append(before, s.topicsOf(key)...))})
 }
 
 // store puts a record in its table.
@@ -203,11 +206,11 @@ func (s *State) store(record *mobulav1.Record) {
 	}
 }
 
-// deleted tells watchers of a record that was deleted.
+// deleted tells watchers that a record is deleted. The record of a node or a group must still be in its table.
 func (s *State) deleted(key *mobulav1.RecordKey) {
 	s.changes = append(s.changes, Change{key.GetTable(), encodeKey(key), &mobulav1.RecordEvent{
 		Type: mobulav1.EventType_EVENT_TYPE_DELETE, Key: key, Revision: s.advance(),
-	}})
+	}, topic.Unique(s.topicsOf(key))})
 }
 
 // KeyOf returns the key of a record, one without a table if the record is empty.

@@ -19,7 +19,10 @@ const (
 
 // View is the state at one revision. It never changes and may be used by any number of goroutines. What its methods
 // return is shared and must not be changed.
-type View struct{ tables }
+type View struct {
+	tables
+	topicIndexes
+}
 
 // View returns the state as it is now. It costs a few hundred nanoseconds whatever the size of the state.
 func (s *State) View() *View {
@@ -47,7 +50,7 @@ func (s *State) View() *View {
 		journal:    s.journal.clone(),
 
 		checkpoints: s.checkpoints.clone(),
-	}}
+	}, s.topicIndexes.clone()}
 	return v
 }
 

@@ -107,7 +107,7 @@ func servicesStayOutside(m *module) []string {
 var pureDirs = []string{
 	"nodemanager/pure", "controlplane/state", "controlplane/placement", "codegen/model", "services/jobs/submission",
 	"services/gateway/internal/resume", "services/autoscaler/decision", "internal/accelerator", "internal/actorfiles",
-	"internal/keyspace", "internal/option",
+	"internal/keyspace", "internal/option", "internal/deaths", "internal/topic",
 }
 
 // pureLocal lists what pure packages may import from the module beside each other: names and schemas.

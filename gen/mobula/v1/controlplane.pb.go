@@ -855,6 +855,79 @@ func (ClaimActor_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{41, 0}
 }
 
+// Kind says which records are in the set.
+type Topic_Kind int32
+
+const (
+	// Not set.
+	Topic_KIND_UNSPECIFIED Topic_Kind = 0
+	// The record with the id.
+	Topic_KIND_RECORD Topic_Kind = 1
+	// All nodes.
+	Topic_KIND_ALL_NODES Topic_Kind = 2
+	// The nodes that have a dead epoch.
+	Topic_KIND_DEATHS Topic_Kind = 3
+	// The nodes that are servers, whether they are alive or not.
+	Topic_KIND_SERVERS Topic_Kind = 4
+	// The live nodes that have no accelerators.
+	Topic_KIND_PLAIN_NODES Topic_Kind = 5
+	// The groups that the node with the id manages or hosts, and the groups of the drivers on that node that are not detached.
+	Topic_KIND_GROUPS_OF_NODE Topic_Kind = 6
+	// The groups that have been complete, and are pending again.
+	Topic_KIND_DAMAGED_GROUPS Topic_Kind = 7
+)
+
+// Enum value maps for Topic_Kind.
+var (
+	Topic_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_RECORD",
+		2: "KIND_ALL_NODES",
+		3: "KIND_DEATHS",
+		4: "KIND_SERVERS",
+		5: "KIND_PLAIN_NODES",
+		6: "KIND_GROUPS_OF_NODE",
+		7: "KIND_DAMAGED_GROUPS",
+	}
+	Topic_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED":    0,
+		"KIND_RECORD":         1,
+		"KIND_ALL_NODES":      2,
+		"KIND_DEATHS":         3,
+		"KIND_SERVERS":        4,
+		"KIND_PLAIN_NODES":    5,
+		"KIND_GROUPS_OF_NODE": 6,
+		"KIND_DAMAGED_GROUPS": 7,
+	}
+)
+
+func (x Topic_Kind) Enum() *Topic_Kind {
+	p := new(Topic_Kind)
+	*p = x
+	return p
+}
+
+func (x Topic_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Topic_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_mobula_v1_controlplane_proto_enumTypes[13].Descriptor()
+}
+
+func (Topic_Kind) Type() protoreflect.EnumType {
+	return &file_mobula_v1_controlplane_proto_enumTypes[13]
+}
+
+func (x Topic_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Topic_Kind.Descriptor instead.
+func (Topic_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75, 0}
+}
+
 // RecordKey is the key of a record, or a prefix of keys.
 type RecordKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7742,7 +7815,13 @@ type WatchRecordsRequest struct {
 	IncludeExisting bool `protobuf:"varint,3,opt,name=include_existing,json=includeExisting,proto3" json:"include_existing,omitempty"`
 	// The shard whose actors are watched. It is required for actors if there are several shards. An actor that moves to a
 	// new shard is deleted in the old shard. All other tables are in shard 0.
-	Shard         *uint32 `protobuf:"varint,4,opt,name=shard,proto3,oneof" json:"shard,omitempty"`
+	Shard *uint32 `protobuf:"varint,4,opt,name=shard,proto3,oneof" json:"shard,omitempty"`
+	// The topics whose changes after after_revision are sent. With topics or new topics, the watch has only their records. The prefix must
+	// then name just the table, and include_existing must not be set. There may be 65,536 topics in all.
+	Topics []*Topic `protobuf:"bytes,5,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The topics whose existing records are sent, and then their changes. The earlier changes of `topics` come first. A message with `synced`
+	// follows these records, even if there are no new topics.
+	NewTopics     []*Topic `protobuf:"bytes,6,rep,name=new_topics,json=newTopics,proto3" json:"new_topics,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7805,6 +7884,76 @@ func (x *WatchRecordsRequest) GetShard() uint32 {
 	return 0
 }
 
+func (x *WatchRecordsRequest) GetTopics() []*Topic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *WatchRecordsRequest) GetNewTopics() []*Topic {
+	if x != nil {
+		return x.NewTopics
+	}
+	return nil
+}
+
+// Topic is a set of records in the table of nodes, jobs or placement groups. A change belongs to a topic if the record was in the set before
+// the change, or is in it afterwards.
+type Topic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Which records are in the set.
+	Kind Topic_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=mobula.v1.Topic_Kind" json:"kind,omitempty"`
+	// The id of 16 bytes, if the kind has one.
+	Id            []byte `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Topic) Reset() {
+	*x = Topic{}
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Topic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Topic) ProtoMessage() {}
+
+func (x *Topic) ProtoReflect() protoreflect.Message {
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Topic.ProtoReflect.Descriptor instead.
+func (*Topic) Descriptor() ([]byte, []int) {
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *Topic) GetKind() Topic_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Topic_KIND_UNSPECIFIED
+}
+
+func (x *Topic) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
 // WatchRecordsResponse is one message of a watch.
 type WatchRecordsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7823,7 +7972,7 @@ type WatchRecordsResponse struct {
 
 func (x *WatchRecordsResponse) Reset() {
 	*x = WatchRecordsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7835,7 +7984,7 @@ func (x *WatchRecordsResponse) String() string {
 func (*WatchRecordsResponse) ProtoMessage() {}
 
 func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[75]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7848,7 +7997,7 @@ func (x *WatchRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRecordsResponse.ProtoReflect.Descriptor instead.
 func (*WatchRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{75}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *WatchRecordsResponse) GetEvents() []*RecordEvent {
@@ -7896,7 +8045,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7908,7 +8057,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[76]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7921,7 +8070,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{76}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *RecordEvent) GetType() EventType {
@@ -7963,7 +8112,7 @@ type WatchEffectsRequest struct {
 
 func (x *WatchEffectsRequest) Reset() {
 	*x = WatchEffectsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7975,7 +8124,7 @@ func (x *WatchEffectsRequest) String() string {
 func (*WatchEffectsRequest) ProtoMessage() {}
 
 func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[77]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7988,7 +8137,7 @@ func (x *WatchEffectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsRequest.ProtoReflect.Descriptor instead.
 func (*WatchEffectsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{77}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *WatchEffectsRequest) GetNode() *NodeRef {
@@ -8009,7 +8158,7 @@ type WatchEffectsResponse struct {
 
 func (x *WatchEffectsResponse) Reset() {
 	*x = WatchEffectsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8021,7 +8170,7 @@ func (x *WatchEffectsResponse) String() string {
 func (*WatchEffectsResponse) ProtoMessage() {}
 
 func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[78]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8034,7 +8183,7 @@ func (x *WatchEffectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEffectsResponse.ProtoReflect.Descriptor instead.
 func (*WatchEffectsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{78}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *WatchEffectsResponse) GetEffects() []*Effect {
@@ -8057,7 +8206,7 @@ type GetShardRequest struct {
 
 func (x *GetShardRequest) Reset() {
 	*x = GetShardRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8069,7 +8218,7 @@ func (x *GetShardRequest) String() string {
 func (*GetShardRequest) ProtoMessage() {}
 
 func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[79]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8082,7 +8231,7 @@ func (x *GetShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardRequest.ProtoReflect.Descriptor instead.
 func (*GetShardRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{79}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *GetShardRequest) GetWithHash() bool {
@@ -8126,7 +8275,7 @@ type GetShardResponse struct {
 
 func (x *GetShardResponse) Reset() {
 	*x = GetShardResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8138,7 +8287,7 @@ func (x *GetShardResponse) String() string {
 func (*GetShardResponse) ProtoMessage() {}
 
 func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[80]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8151,7 +8300,7 @@ func (x *GetShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetShardResponse.ProtoReflect.Descriptor instead.
 func (*GetShardResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{80}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *GetShardResponse) GetShard() uint32 {
@@ -8236,7 +8385,7 @@ type BeatRequest struct {
 
 func (x *BeatRequest) Reset() {
 	*x = BeatRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8248,7 +8397,7 @@ func (x *BeatRequest) String() string {
 func (*BeatRequest) ProtoMessage() {}
 
 func (x *BeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[81]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8261,7 +8410,7 @@ func (x *BeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatRequest.ProtoReflect.Descriptor instead.
 func (*BeatRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{81}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *BeatRequest) GetRef() *NodeRef {
@@ -8314,7 +8463,7 @@ type BeatResponse struct {
 
 func (x *BeatResponse) Reset() {
 	*x = BeatResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8326,7 +8475,7 @@ func (x *BeatResponse) String() string {
 func (*BeatResponse) ProtoMessage() {}
 
 func (x *BeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[82]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8339,7 +8488,7 @@ func (x *BeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeatResponse.ProtoReflect.Descriptor instead.
 func (*BeatResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{82}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *BeatResponse) GetLeaseNs() int64 {
@@ -8388,7 +8537,7 @@ type FindRoomRequest struct {
 
 func (x *FindRoomRequest) Reset() {
 	*x = FindRoomRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8400,7 +8549,7 @@ func (x *FindRoomRequest) String() string {
 func (*FindRoomRequest) ProtoMessage() {}
 
 func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[83]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8413,7 +8562,7 @@ func (x *FindRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomRequest.ProtoReflect.Descriptor instead.
 func (*FindRoomRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{83}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *FindRoomRequest) GetFrom() *NodeRef {
@@ -8476,7 +8625,7 @@ type FindRoomResponse struct {
 
 func (x *FindRoomResponse) Reset() {
 	*x = FindRoomResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8488,7 +8637,7 @@ func (x *FindRoomResponse) String() string {
 func (*FindRoomResponse) ProtoMessage() {}
 
 func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[84]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8501,7 +8650,7 @@ func (x *FindRoomResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindRoomResponse.ProtoReflect.Descriptor instead.
 func (*FindRoomResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{84}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FindRoomResponse) GetRooms() []*Room {
@@ -8528,7 +8677,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8540,7 +8689,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[85]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8553,7 +8702,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{85}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Room) GetRef() *NodeRef {
@@ -8617,7 +8766,7 @@ type PlaceBundlesRequest struct {
 
 func (x *PlaceBundlesRequest) Reset() {
 	*x = PlaceBundlesRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8629,7 +8778,7 @@ func (x *PlaceBundlesRequest) String() string {
 func (*PlaceBundlesRequest) ProtoMessage() {}
 
 func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[86]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8642,7 +8791,7 @@ func (x *PlaceBundlesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesRequest.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{86}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PlaceBundlesRequest) GetFrom() *NodeRef {
@@ -8735,7 +8884,7 @@ type BundleDemand struct {
 
 func (x *BundleDemand) Reset() {
 	*x = BundleDemand{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8747,7 +8896,7 @@ func (x *BundleDemand) String() string {
 func (*BundleDemand) ProtoMessage() {}
 
 func (x *BundleDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[87]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8760,7 +8909,7 @@ func (x *BundleDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BundleDemand.ProtoReflect.Descriptor instead.
 func (*BundleDemand) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{87}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *BundleDemand) GetDemand() []*Quantity {
@@ -8801,7 +8950,7 @@ type PlaceBundlesResponse struct {
 
 func (x *PlaceBundlesResponse) Reset() {
 	*x = PlaceBundlesResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[88]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8813,7 +8962,7 @@ func (x *PlaceBundlesResponse) String() string {
 func (*PlaceBundlesResponse) ProtoMessage() {}
 
 func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[88]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8826,7 +8975,7 @@ func (x *PlaceBundlesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceBundlesResponse.ProtoReflect.Descriptor instead.
 func (*PlaceBundlesResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{88}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PlaceBundlesResponse) GetRooms() []*Room {
@@ -8881,7 +9030,7 @@ type GetLoadsRequest struct {
 
 func (x *GetLoadsRequest) Reset() {
 	*x = GetLoadsRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[89]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8893,7 +9042,7 @@ func (x *GetLoadsRequest) String() string {
 func (*GetLoadsRequest) ProtoMessage() {}
 
 func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[89]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8906,7 +9055,7 @@ func (x *GetLoadsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsRequest.ProtoReflect.Descriptor instead.
 func (*GetLoadsRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{89}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{90}
 }
 
 // GetLoadsResponse has a row for each node that sends heartbeats.
@@ -8920,7 +9069,7 @@ type GetLoadsResponse struct {
 
 func (x *GetLoadsResponse) Reset() {
 	*x = GetLoadsResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[90]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8932,7 +9081,7 @@ func (x *GetLoadsResponse) String() string {
 func (*GetLoadsResponse) ProtoMessage() {}
 
 func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[90]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8945,7 +9094,7 @@ func (x *GetLoadsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLoadsResponse.ProtoReflect.Descriptor instead.
 func (*GetLoadsResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{90}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GetLoadsResponse) GetLoads() []*NodeLoad {
@@ -8972,7 +9121,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[91]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8984,7 +9133,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[91]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8997,7 +9146,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{91}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *NodeLoad) GetRef() *NodeRef {
@@ -9047,7 +9196,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[92]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9059,7 +9208,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[92]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9072,7 +9221,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{92}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *JoinRequest) GetProtocol() uint32 {
@@ -9125,7 +9274,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[93]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9137,7 +9286,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[93]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9150,7 +9299,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{93}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -9185,7 +9334,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[94]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9197,7 +9346,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[94]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9210,7 +9359,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{94}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RenewRequest) GetSigningRequest() []byte {
@@ -9231,7 +9380,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[95]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9243,7 +9392,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_mobula_v1_controlplane_proto_msgTypes[95]
+	mi := &file_mobula_v1_controlplane_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9256,7 +9405,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{95}
+	return file_mobula_v1_controlplane_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RenewResponse) GetCertificate() []byte {
@@ -9820,13 +9969,28 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x13ListRecordsResponse\x12+\n" +
 	"\arecords\x18\x01 \x03(\v2\x11.mobula.v1.RecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\xba\x01\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\x95\x02\n" +
 	"\x13WatchRecordsRequest\x12,\n" +
 	"\x06prefix\x18\x01 \x01(\v2\x14.mobula.v1.RecordKeyR\x06prefix\x12%\n" +
 	"\x0eafter_revision\x18\x02 \x01(\x04R\rafterRevision\x12)\n" +
 	"\x10include_existing\x18\x03 \x01(\bR\x0fincludeExisting\x12\x19\n" +
-	"\x05shard\x18\x04 \x01(\rH\x00R\x05shard\x88\x01\x01B\b\n" +
-	"\x06_shard\"\x8c\x01\n" +
+	"\x05shard\x18\x04 \x01(\rH\x00R\x05shard\x88\x01\x01\x12(\n" +
+	"\x06topics\x18\x05 \x03(\v2\x10.mobula.v1.TopicR\x06topics\x12/\n" +
+	"\n" +
+	"new_topics\x18\x06 \x03(\v2\x10.mobula.v1.TopicR\tnewTopicsB\b\n" +
+	"\x06_shard\"\xf1\x01\n" +
+	"\x05Topic\x12)\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x15.mobula.v1.Topic.KindR\x04kind\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\fR\x02id\"\xac\x01\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vKIND_RECORD\x10\x01\x12\x12\n" +
+	"\x0eKIND_ALL_NODES\x10\x02\x12\x0f\n" +
+	"\vKIND_DEATHS\x10\x03\x12\x10\n" +
+	"\fKIND_SERVERS\x10\x04\x12\x14\n" +
+	"\x10KIND_PLAIN_NODES\x10\x05\x12\x17\n" +
+	"\x13KIND_GROUPS_OF_NODE\x10\x06\x12\x17\n" +
+	"\x13KIND_DAMAGED_GROUPS\x10\a\"\x8c\x01\n" +
 	"\x14WatchRecordsResponse\x12.\n" +
 	"\x06events\x18\x01 \x03(\v2\x16.mobula.v1.RecordEventR\x06events\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -10025,8 +10189,8 @@ func file_mobula_v1_controlplane_proto_rawDescGZIP() []byte {
 	return file_mobula_v1_controlplane_proto_rawDescData
 }
 
-var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_mobula_v1_controlplane_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
+var file_mobula_v1_controlplane_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(Table)(0),                    // 0: mobula.v1.Table
 	(CauseKind)(0),                // 1: mobula.v1.CauseKind
@@ -10041,306 +10205,311 @@ var file_mobula_v1_controlplane_proto_goTypes = []any{
 	(ReplaceActor_Kind)(0),        // 10: mobula.v1.ReplaceActor.Kind
 	(PutKey_Condition)(0),         // 11: mobula.v1.PutKey.Condition
 	(ClaimActor_Kind)(0),          // 12: mobula.v1.ClaimActor.Kind
-	(*RecordKey)(nil),             // 13: mobula.v1.RecordKey
-	(*Record)(nil),                // 14: mobula.v1.Record
-	(*NodeRef)(nil),               // 15: mobula.v1.NodeRef
-	(*Cause)(nil),                 // 16: mobula.v1.Cause
-	(*Quantity)(nil),              // 17: mobula.v1.Quantity
-	(*TaskUsage)(nil),             // 18: mobula.v1.TaskUsage
-	(*NodeLabel)(nil),             // 19: mobula.v1.NodeLabel
-	(*NodeRecord)(nil),            // 20: mobula.v1.NodeRecord
-	(*JobRecord)(nil),             // 21: mobula.v1.JobRecord
-	(*ActorRecord)(nil),           // 22: mobula.v1.ActorRecord
-	(*Replacement)(nil),           // 23: mobula.v1.Replacement
-	(*ReplaceActor)(nil),          // 24: mobula.v1.ReplaceActor
-	(*CheckpointRecord)(nil),      // 25: mobula.v1.CheckpointRecord
-	(*CheckpointState)(nil),       // 26: mobula.v1.CheckpointState
-	(*CallerRecord)(nil),          // 27: mobula.v1.CallerRecord
-	(*AnsweredCall)(nil),          // 28: mobula.v1.AnsweredCall
-	(*CommitCheckpoint)(nil),      // 29: mobula.v1.CommitCheckpoint
-	(*NameRecord)(nil),            // 30: mobula.v1.NameRecord
-	(*FunctionRecord)(nil),        // 31: mobula.v1.FunctionRecord
-	(*KeyRecord)(nil),             // 32: mobula.v1.KeyRecord
-	(*Will)(nil),                  // 33: mobula.v1.Will
-	(*DetachedActor)(nil),         // 34: mobula.v1.DetachedActor
-	(*StoredCode)(nil),            // 35: mobula.v1.StoredCode
-	(*GroupRecord)(nil),           // 36: mobula.v1.GroupRecord
-	(*GroupHost)(nil),             // 37: mobula.v1.GroupHost
-	(*GroupAnswer)(nil),           // 38: mobula.v1.GroupAnswer
-	(*DetachedGroup)(nil),         // 39: mobula.v1.DetachedGroup
-	(*LineageRecord)(nil),         // 40: mobula.v1.LineageRecord
-	(*Command)(nil),               // 41: mobula.v1.Command
-	(*RegisterNode)(nil),          // 42: mobula.v1.RegisterNode
-	(*DrainNode)(nil),             // 43: mobula.v1.DrainNode
-	(*MarkNodeDead)(nil),          // 44: mobula.v1.MarkNodeDead
-	(*StartJob)(nil),              // 45: mobula.v1.StartJob
-	(*FinishJob)(nil),             // 46: mobula.v1.FinishJob
-	(*CreateActor)(nil),           // 47: mobula.v1.CreateActor
-	(*MarkActorAlive)(nil),        // 48: mobula.v1.MarkActorAlive
-	(*MarkActorDead)(nil),         // 49: mobula.v1.MarkActorDead
-	(*EndActor)(nil),              // 50: mobula.v1.EndActor
-	(*PutFunctions)(nil),          // 51: mobula.v1.PutFunctions
-	(*PutKey)(nil),                // 52: mobula.v1.PutKey
-	(*DeleteKey)(nil),             // 53: mobula.v1.DeleteKey
-	(*ClaimActor)(nil),            // 54: mobula.v1.ClaimActor
-	(*InheritActor)(nil),          // 55: mobula.v1.InheritActor
-	(*PutLineage)(nil),            // 56: mobula.v1.PutLineage
-	(*DeleteLineage)(nil),         // 57: mobula.v1.DeleteLineage
-	(*AckEffects)(nil),            // 58: mobula.v1.AckEffects
-	(*StateLimits)(nil),           // 59: mobula.v1.StateLimits
-	(*SetLimits)(nil),             // 60: mobula.v1.SetLimits
-	(*ServerRecord)(nil),          // 61: mobula.v1.ServerRecord
-	(*Layout)(nil),                // 62: mobula.v1.Layout
-	(*ShardRecord)(nil),           // 63: mobula.v1.ShardRecord
-	(*SetLayout)(nil),             // 64: mobula.v1.SetLayout
-	(*Split)(nil),                 // 65: mobula.v1.Split
-	(*Adopt)(nil),                 // 66: mobula.v1.Adopt
-	(*Mirror)(nil),                // 67: mobula.v1.Mirror
-	(*CommandResult)(nil),         // 68: mobula.v1.CommandResult
-	(*Batch)(nil),                 // 69: mobula.v1.Batch
-	(*BatchResult)(nil),           // 70: mobula.v1.BatchResult
-	(*LogEntry)(nil),              // 71: mobula.v1.LogEntry
-	(*Effect)(nil),                // 72: mobula.v1.Effect
-	(*DrainEffect)(nil),           // 73: mobula.v1.DrainEffect
-	(*EndActorEffect)(nil),        // 74: mobula.v1.EndActorEffect
-	(*EndJobEffect)(nil),          // 75: mobula.v1.EndJobEffect
-	(*ClientRecord)(nil),          // 76: mobula.v1.ClientRecord
-	(*ResultRecord)(nil),          // 77: mobula.v1.ResultRecord
-	(*StateHeader)(nil),           // 78: mobula.v1.StateHeader
-	(*SnapshotRecord)(nil),        // 79: mobula.v1.SnapshotRecord
-	(*SnapshotTrailer)(nil),       // 80: mobula.v1.SnapshotTrailer
-	(*ApplyCommandsRequest)(nil),  // 81: mobula.v1.ApplyCommandsRequest
-	(*ApplyCommandsResponse)(nil), // 82: mobula.v1.ApplyCommandsResponse
-	(*GetRecordsRequest)(nil),     // 83: mobula.v1.GetRecordsRequest
-	(*GetRecordsResponse)(nil),    // 84: mobula.v1.GetRecordsResponse
-	(*ListRecordsRequest)(nil),    // 85: mobula.v1.ListRecordsRequest
-	(*ListRecordsResponse)(nil),   // 86: mobula.v1.ListRecordsResponse
-	(*WatchRecordsRequest)(nil),   // 87: mobula.v1.WatchRecordsRequest
-	(*WatchRecordsResponse)(nil),  // 88: mobula.v1.WatchRecordsResponse
-	(*RecordEvent)(nil),           // 89: mobula.v1.RecordEvent
-	(*WatchEffectsRequest)(nil),   // 90: mobula.v1.WatchEffectsRequest
-	(*WatchEffectsResponse)(nil),  // 91: mobula.v1.WatchEffectsResponse
-	(*GetShardRequest)(nil),       // 92: mobula.v1.GetShardRequest
-	(*GetShardResponse)(nil),      // 93: mobula.v1.GetShardResponse
-	(*BeatRequest)(nil),           // 94: mobula.v1.BeatRequest
-	(*BeatResponse)(nil),          // 95: mobula.v1.BeatResponse
-	(*FindRoomRequest)(nil),       // 96: mobula.v1.FindRoomRequest
-	(*FindRoomResponse)(nil),      // 97: mobula.v1.FindRoomResponse
-	(*Room)(nil),                  // 98: mobula.v1.Room
-	(*PlaceBundlesRequest)(nil),   // 99: mobula.v1.PlaceBundlesRequest
-	(*BundleDemand)(nil),          // 100: mobula.v1.BundleDemand
-	(*PlaceBundlesResponse)(nil),  // 101: mobula.v1.PlaceBundlesResponse
-	(*GetLoadsRequest)(nil),       // 102: mobula.v1.GetLoadsRequest
-	(*GetLoadsResponse)(nil),      // 103: mobula.v1.GetLoadsResponse
-	(*NodeLoad)(nil),              // 104: mobula.v1.NodeLoad
-	(*JoinRequest)(nil),           // 105: mobula.v1.JoinRequest
-	(*JoinResponse)(nil),          // 106: mobula.v1.JoinResponse
-	(*RenewRequest)(nil),          // 107: mobula.v1.RenewRequest
-	(*RenewResponse)(nil),         // 108: mobula.v1.RenewResponse
-	(Language)(0),                 // 109: mobula.v1.Language
-	(*CheckpointVersion)(nil),     // 110: mobula.v1.CheckpointVersion
-	(*ObjectsAt)(nil),             // 111: mobula.v1.ObjectsAt
-	(*CallerPlace)(nil),           // 112: mobula.v1.CallerPlace
-	(*CreatePlacementGroup)(nil),  // 113: mobula.v1.CreatePlacementGroup
-	(PlacementGroupStrategy)(0),   // 114: mobula.v1.PlacementGroupStrategy
+	(Topic_Kind)(0),               // 13: mobula.v1.Topic.Kind
+	(*RecordKey)(nil),             // 14: mobula.v1.RecordKey
+	(*Record)(nil),                // 15: mobula.v1.Record
+	(*NodeRef)(nil),               // 16: mobula.v1.NodeRef
+	(*Cause)(nil),                 // 17: mobula.v1.Cause
+	(*Quantity)(nil),              // 18: mobula.v1.Quantity
+	(*TaskUsage)(nil),             // 19: mobula.v1.TaskUsage
+	(*NodeLabel)(nil),             // 20: mobula.v1.NodeLabel
+	(*NodeRecord)(nil),            // 21: mobula.v1.NodeRecord
+	(*JobRecord)(nil),             // 22: mobula.v1.JobRecord
+	(*ActorRecord)(nil),           // 23: mobula.v1.ActorRecord
+	(*Replacement)(nil),           // 24: mobula.v1.Replacement
+	(*ReplaceActor)(nil),          // 25: mobula.v1.ReplaceActor
+	(*CheckpointRecord)(nil),      // 26: mobula.v1.CheckpointRecord
+	(*CheckpointState)(nil),       // 27: mobula.v1.CheckpointState
+	(*CallerRecord)(nil),          // 28: mobula.v1.CallerRecord
+	(*AnsweredCall)(nil),          // 29: mobula.v1.AnsweredCall
+	(*CommitCheckpoint)(nil),      // 30: mobula.v1.CommitCheckpoint
+	(*NameRecord)(nil),            // 31: mobula.v1.NameRecord
+	(*FunctionRecord)(nil),        // 32: mobula.v1.FunctionRecord
+	(*KeyRecord)(nil),             // 33: mobula.v1.KeyRecord
+	(*Will)(nil),                  // 34: mobula.v1.Will
+	(*DetachedActor)(nil),         // 35: mobula.v1.DetachedActor
+	(*StoredCode)(nil),            // 36: mobula.v1.StoredCode
+	(*GroupRecord)(nil),           // 37: mobula.v1.GroupRecord
+	(*GroupHost)(nil),             // 38: mobula.v1.GroupHost
+	(*GroupAnswer)(nil),           // 39: mobula.v1.GroupAnswer
+	(*DetachedGroup)(nil),         // 40: mobula.v1.DetachedGroup
+	(*LineageRecord)(nil),         // 41: mobula.v1.LineageRecord
+	(*Command)(nil),               // 42: mobula.v1.Command
+	(*RegisterNode)(nil),          // 43: mobula.v1.RegisterNode
+	(*DrainNode)(nil),             // 44: mobula.v1.DrainNode
+	(*MarkNodeDead)(nil),          // 45: mobula.v1.MarkNodeDead
+	(*StartJob)(nil),              // 46: mobula.v1.StartJob
+	(*FinishJob)(nil),             // 47: mobula.v1.FinishJob
+	(*CreateActor)(nil),           // 48: mobula.v1.CreateActor
+	(*MarkActorAlive)(nil),        // 49: mobula.v1.MarkActorAlive
+	(*MarkActorDead)(nil),         // 50: mobula.v1.MarkActorDead
+	(*EndActor)(nil),              // 51: mobula.v1.EndActor
+	(*PutFunctions)(nil),          // 52: mobula.v1.PutFunctions
+	(*PutKey)(nil),                // 53: mobula.v1.PutKey
+	(*DeleteKey)(nil),             // 54: mobula.v1.DeleteKey
+	(*ClaimActor)(nil),            // 55: mobula.v1.ClaimActor
+	(*InheritActor)(nil),          // 56: mobula.v1.InheritActor
+	(*PutLineage)(nil),            // 57: mobula.v1.PutLineage
+	(*DeleteLineage)(nil),         // 58: mobula.v1.DeleteLineage
+	(*AckEffects)(nil),            // 59: mobula.v1.AckEffects
+	(*StateLimits)(nil),           // 60: mobula.v1.StateLimits
+	(*SetLimits)(nil),             // 61: mobula.v1.SetLimits
+	(*ServerRecord)(nil),          // 62: mobula.v1.ServerRecord
+	(*Layout)(nil),                // 63: mobula.v1.Layout
+	(*ShardRecord)(nil),           // 64: mobula.v1.ShardRecord
+	(*SetLayout)(nil),             // 65: mobula.v1.SetLayout
+	(*Split)(nil),                 // 66: mobula.v1.Split
+	(*Adopt)(nil),                 // 67: mobula.v1.Adopt
+	(*Mirror)(nil),                // 68: mobula.v1.Mirror
+	(*CommandResult)(nil),         // 69: mobula.v1.CommandResult
+	(*Batch)(nil),                 // 70: mobula.v1.Batch
+	(*BatchResult)(nil),           // 71: mobula.v1.BatchResult
+	(*LogEntry)(nil),              // 72: mobula.v1.LogEntry
+	(*Effect)(nil),                // 73: mobula.v1.Effect
+	(*DrainEffect)(nil),           // 74: mobula.v1.DrainEffect
+	(*EndActorEffect)(nil),        // 75: mobula.v1.EndActorEffect
+	(*EndJobEffect)(nil),          // 76: mobula.v1.EndJobEffect
+	(*ClientRecord)(nil),          // 77: mobula.v1.ClientRecord
+	(*ResultRecord)(nil),          // 78: mobula.v1.ResultRecord
+	(*StateHeader)(nil),           // 79: mobula.v1.StateHeader
+	(*SnapshotRecord)(nil),        // 80: mobula.v1.SnapshotRecord
+	(*SnapshotTrailer)(nil),       // 81: mobula.v1.SnapshotTrailer
+	(*ApplyCommandsRequest)(nil),  // 82: mobula.v1.ApplyCommandsRequest
+	(*ApplyCommandsResponse)(nil), // 83: mobula.v1.ApplyCommandsResponse
+	(*GetRecordsRequest)(nil),     // 84: mobula.v1.GetRecordsRequest
+	(*GetRecordsResponse)(nil),    // 85: mobula.v1.GetRecordsResponse
+	(*ListRecordsRequest)(nil),    // 86: mobula.v1.ListRecordsRequest
+	(*ListRecordsResponse)(nil),   // 87: mobula.v1.ListRecordsResponse
+	(*WatchRecordsRequest)(nil),   // 88: mobula.v1.WatchRecordsRequest
+	(*Topic)(nil),                 // 89: mobula.v1.Topic
+	(*WatchRecordsResponse)(nil),  // 90: mobula.v1.WatchRecordsResponse
+	(*RecordEvent)(nil),           // 91: mobula.v1.RecordEvent
+	(*WatchEffectsRequest)(nil),   // 92: mobula.v1.WatchEffectsRequest
+	(*WatchEffectsResponse)(nil),  // 93: mobula.v1.WatchEffectsResponse
+	(*GetShardRequest)(nil),       // 94: mobula.v1.GetShardRequest
+	(*GetShardResponse)(nil),      // 95: mobula.v1.GetShardResponse
+	(*BeatRequest)(nil),           // 96: mobula.v1.BeatRequest
+	(*BeatResponse)(nil),          // 97: mobula.v1.BeatResponse
+	(*FindRoomRequest)(nil),       // 98: mobula.v1.FindRoomRequest
+	(*FindRoomResponse)(nil),      // 99: mobula.v1.FindRoomResponse
+	(*Room)(nil),                  // 100: mobula.v1.Room
+	(*PlaceBundlesRequest)(nil),   // 101: mobula.v1.PlaceBundlesRequest
+	(*BundleDemand)(nil),          // 102: mobula.v1.BundleDemand
+	(*PlaceBundlesResponse)(nil),  // 103: mobula.v1.PlaceBundlesResponse
+	(*GetLoadsRequest)(nil),       // 104: mobula.v1.GetLoadsRequest
+	(*GetLoadsResponse)(nil),      // 105: mobula.v1.GetLoadsResponse
+	(*NodeLoad)(nil),              // 106: mobula.v1.NodeLoad
+	(*JoinRequest)(nil),           // 107: mobula.v1.JoinRequest
+	(*JoinResponse)(nil),          // 108: mobula.v1.JoinResponse
+	(*RenewRequest)(nil),          // 109: mobula.v1.RenewRequest
+	(*RenewResponse)(nil),         // 110: mobula.v1.RenewResponse
+	(Language)(0),                 // 111: mobula.v1.Language
+	(*CheckpointVersion)(nil),     // 112: mobula.v1.CheckpointVersion
+	(*ObjectsAt)(nil),             // 113: mobula.v1.ObjectsAt
+	(*CallerPlace)(nil),           // 114: mobula.v1.CallerPlace
+	(*CreatePlacementGroup)(nil),  // 115: mobula.v1.CreatePlacementGroup
+	(PlacementGroupStrategy)(0),   // 116: mobula.v1.PlacementGroupStrategy
 }
 var file_mobula_v1_controlplane_proto_depIdxs = []int32{
 	0,   // 0: mobula.v1.RecordKey.table:type_name -> mobula.v1.Table
-	20,  // 1: mobula.v1.Record.node:type_name -> mobula.v1.NodeRecord
-	21,  // 2: mobula.v1.Record.job:type_name -> mobula.v1.JobRecord
-	22,  // 3: mobula.v1.Record.actor:type_name -> mobula.v1.ActorRecord
-	30,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
-	31,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
-	32,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
-	40,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
-	36,  // 8: mobula.v1.Record.group:type_name -> mobula.v1.GroupRecord
-	25,  // 9: mobula.v1.Record.checkpoint:type_name -> mobula.v1.CheckpointRecord
+	21,  // 1: mobula.v1.Record.node:type_name -> mobula.v1.NodeRecord
+	22,  // 2: mobula.v1.Record.job:type_name -> mobula.v1.JobRecord
+	23,  // 3: mobula.v1.Record.actor:type_name -> mobula.v1.ActorRecord
+	31,  // 4: mobula.v1.Record.name:type_name -> mobula.v1.NameRecord
+	32,  // 5: mobula.v1.Record.function:type_name -> mobula.v1.FunctionRecord
+	33,  // 6: mobula.v1.Record.key:type_name -> mobula.v1.KeyRecord
+	41,  // 7: mobula.v1.Record.lineage:type_name -> mobula.v1.LineageRecord
+	37,  // 8: mobula.v1.Record.group:type_name -> mobula.v1.GroupRecord
+	26,  // 9: mobula.v1.Record.checkpoint:type_name -> mobula.v1.CheckpointRecord
 	1,   // 10: mobula.v1.Cause.kind:type_name -> mobula.v1.CauseKind
-	15,  // 11: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
-	18,  // 12: mobula.v1.Quantity.tasks:type_name -> mobula.v1.TaskUsage
-	15,  // 13: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
+	16,  // 11: mobula.v1.Cause.node:type_name -> mobula.v1.NodeRef
+	19,  // 12: mobula.v1.Quantity.tasks:type_name -> mobula.v1.TaskUsage
+	16,  // 13: mobula.v1.NodeRecord.ref:type_name -> mobula.v1.NodeRef
 	2,   // 14: mobula.v1.NodeRecord.status:type_name -> mobula.v1.NodeStatus
-	17,  // 15: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
-	19,  // 16: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
-	16,  // 17: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
+	18,  // 15: mobula.v1.NodeRecord.resources:type_name -> mobula.v1.Quantity
+	20,  // 16: mobula.v1.NodeRecord.labels:type_name -> mobula.v1.NodeLabel
+	17,  // 17: mobula.v1.NodeRecord.cause:type_name -> mobula.v1.Cause
 	3,   // 18: mobula.v1.JobRecord.status:type_name -> mobula.v1.JobStatus
-	109, // 19: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
-	15,  // 20: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
-	16,  // 21: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
+	111, // 19: mobula.v1.JobRecord.language:type_name -> mobula.v1.Language
+	16,  // 20: mobula.v1.JobRecord.node:type_name -> mobula.v1.NodeRef
+	17,  // 21: mobula.v1.JobRecord.cause:type_name -> mobula.v1.Cause
 	4,   // 22: mobula.v1.ActorRecord.status:type_name -> mobula.v1.ActorStatus
-	15,  // 23: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
-	16,  // 24: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
-	15,  // 25: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
-	15,  // 26: mobula.v1.ActorRecord.offered_to:type_name -> mobula.v1.NodeRef
-	15,  // 27: mobula.v1.ActorRecord.declined:type_name -> mobula.v1.NodeRef
-	23,  // 28: mobula.v1.ActorRecord.replacement:type_name -> mobula.v1.Replacement
+	16,  // 23: mobula.v1.ActorRecord.node:type_name -> mobula.v1.NodeRef
+	17,  // 24: mobula.v1.ActorRecord.cause:type_name -> mobula.v1.Cause
+	16,  // 25: mobula.v1.ActorRecord.home:type_name -> mobula.v1.NodeRef
+	16,  // 26: mobula.v1.ActorRecord.offered_to:type_name -> mobula.v1.NodeRef
+	16,  // 27: mobula.v1.ActorRecord.declined:type_name -> mobula.v1.NodeRef
+	24,  // 28: mobula.v1.ActorRecord.replacement:type_name -> mobula.v1.Replacement
 	9,   // 29: mobula.v1.Replacement.phase:type_name -> mobula.v1.Replacement.Phase
 	10,  // 30: mobula.v1.ReplaceActor.kind:type_name -> mobula.v1.ReplaceActor.Kind
-	110, // 31: mobula.v1.CheckpointRecord.version:type_name -> mobula.v1.CheckpointVersion
-	26,  // 32: mobula.v1.CheckpointRecord.state:type_name -> mobula.v1.CheckpointState
-	27,  // 33: mobula.v1.CheckpointRecord.callers:type_name -> mobula.v1.CallerRecord
-	110, // 34: mobula.v1.CheckpointState.version:type_name -> mobula.v1.CheckpointVersion
-	111, // 35: mobula.v1.CheckpointState.owners:type_name -> mobula.v1.ObjectsAt
-	28,  // 36: mobula.v1.CallerRecord.calls:type_name -> mobula.v1.AnsweredCall
-	112, // 37: mobula.v1.CallerRecord.place:type_name -> mobula.v1.CallerPlace
-	110, // 38: mobula.v1.CommitCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
-	26,  // 39: mobula.v1.CommitCheckpoint.state:type_name -> mobula.v1.CheckpointState
-	110, // 40: mobula.v1.CommitCheckpoint.previous:type_name -> mobula.v1.CheckpointVersion
-	27,  // 41: mobula.v1.CommitCheckpoint.callers:type_name -> mobula.v1.CallerRecord
-	22,  // 42: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
-	109, // 43: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
-	111, // 44: mobula.v1.Will.owners:type_name -> mobula.v1.ObjectsAt
-	35,  // 45: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
-	111, // 46: mobula.v1.DetachedActor.owners:type_name -> mobula.v1.ObjectsAt
-	35,  // 47: mobula.v1.DetachedActor.arguments:type_name -> mobula.v1.StoredCode
-	15,  // 48: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
-	15,  // 49: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
-	37,  // 50: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
-	15,  // 51: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
-	15,  // 52: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
-	113, // 53: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
-	15,  // 54: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
-	113, // 55: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
-	15,  // 56: mobula.v1.LineageRecord.owner:type_name -> mobula.v1.NodeRef
-	42,  // 57: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
-	43,  // 58: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
-	44,  // 59: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
-	45,  // 60: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
-	46,  // 61: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
-	47,  // 62: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
-	48,  // 63: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
-	49,  // 64: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
-	50,  // 65: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
-	51,  // 66: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
-	52,  // 67: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
-	53,  // 68: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
-	56,  // 69: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
-	57,  // 70: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
-	58,  // 71: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
-	60,  // 72: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
-	64,  // 73: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
-	65,  // 74: mobula.v1.Command.split:type_name -> mobula.v1.Split
-	66,  // 75: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
-	67,  // 76: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
-	55,  // 77: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
-	36,  // 78: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
-	36,  // 79: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
-	38,  // 80: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
-	54,  // 81: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
-	29,  // 82: mobula.v1.Command.commit_checkpoint:type_name -> mobula.v1.CommitCheckpoint
-	24,  // 83: mobula.v1.Command.replace_actor:type_name -> mobula.v1.ReplaceActor
-	15,  // 84: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
-	17,  // 85: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
-	19,  // 86: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
-	15,  // 87: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
-	15,  // 88: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
-	16,  // 89: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
-	109, // 90: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
-	15,  // 91: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
+	112, // 31: mobula.v1.CheckpointRecord.version:type_name -> mobula.v1.CheckpointVersion
+	27,  // 32: mobula.v1.CheckpointRecord.state:type_name -> mobula.v1.CheckpointState
+	28,  // 33: mobula.v1.CheckpointRecord.callers:type_name -> mobula.v1.CallerRecord
+	112, // 34: mobula.v1.CheckpointState.version:type_name -> mobula.v1.CheckpointVersion
+	113, // 35: mobula.v1.CheckpointState.owners:type_name -> mobula.v1.ObjectsAt
+	29,  // 36: mobula.v1.CallerRecord.calls:type_name -> mobula.v1.AnsweredCall
+	114, // 37: mobula.v1.CallerRecord.place:type_name -> mobula.v1.CallerPlace
+	112, // 38: mobula.v1.CommitCheckpoint.version:type_name -> mobula.v1.CheckpointVersion
+	27,  // 39: mobula.v1.CommitCheckpoint.state:type_name -> mobula.v1.CheckpointState
+	112, // 40: mobula.v1.CommitCheckpoint.previous:type_name -> mobula.v1.CheckpointVersion
+	28,  // 41: mobula.v1.CommitCheckpoint.callers:type_name -> mobula.v1.CallerRecord
+	23,  // 42: mobula.v1.NameRecord.actor:type_name -> mobula.v1.ActorRecord
+	111, // 43: mobula.v1.FunctionRecord.language:type_name -> mobula.v1.Language
+	113, // 44: mobula.v1.Will.owners:type_name -> mobula.v1.ObjectsAt
+	36,  // 45: mobula.v1.DetachedActor.code:type_name -> mobula.v1.StoredCode
+	113, // 46: mobula.v1.DetachedActor.owners:type_name -> mobula.v1.ObjectsAt
+	36,  // 47: mobula.v1.DetachedActor.arguments:type_name -> mobula.v1.StoredCode
+	16,  // 48: mobula.v1.GroupRecord.creator:type_name -> mobula.v1.NodeRef
+	16,  // 49: mobula.v1.GroupRecord.manager:type_name -> mobula.v1.NodeRef
+	38,  // 50: mobula.v1.GroupRecord.hosts:type_name -> mobula.v1.GroupHost
+	16,  // 51: mobula.v1.GroupHost.node:type_name -> mobula.v1.NodeRef
+	16,  // 52: mobula.v1.GroupAnswer.node:type_name -> mobula.v1.NodeRef
+	115, // 53: mobula.v1.DetachedGroup.request:type_name -> mobula.v1.CreatePlacementGroup
+	16,  // 54: mobula.v1.DetachedGroup.owner:type_name -> mobula.v1.NodeRef
+	115, // 55: mobula.v1.DetachedGroup.request_with_selectors:type_name -> mobula.v1.CreatePlacementGroup
+	16,  // 56: mobula.v1.LineageRecord.owner:type_name -> mobula.v1.NodeRef
+	43,  // 57: mobula.v1.Command.register_node:type_name -> mobula.v1.RegisterNode
+	44,  // 58: mobula.v1.Command.drain_node:type_name -> mobula.v1.DrainNode
+	45,  // 59: mobula.v1.Command.mark_node_dead:type_name -> mobula.v1.MarkNodeDead
+	46,  // 60: mobula.v1.Command.start_job:type_name -> mobula.v1.StartJob
+	47,  // 61: mobula.v1.Command.finish_job:type_name -> mobula.v1.FinishJob
+	48,  // 62: mobula.v1.Command.create_actor:type_name -> mobula.v1.CreateActor
+	49,  // 63: mobula.v1.Command.mark_actor_alive:type_name -> mobula.v1.MarkActorAlive
+	50,  // 64: mobula.v1.Command.mark_actor_dead:type_name -> mobula.v1.MarkActorDead
+	51,  // 65: mobula.v1.Command.end_actor:type_name -> mobula.v1.EndActor
+	52,  // 66: mobula.v1.Command.put_functions:type_name -> mobula.v1.PutFunctions
+	53,  // 67: mobula.v1.Command.put_key:type_name -> mobula.v1.PutKey
+	54,  // 68: mobula.v1.Command.delete_key:type_name -> mobula.v1.DeleteKey
+	57,  // 69: mobula.v1.Command.put_lineage:type_name -> mobula.v1.PutLineage
+	58,  // 70: mobula.v1.Command.delete_lineage:type_name -> mobula.v1.DeleteLineage
+	59,  // 71: mobula.v1.Command.ack_effects:type_name -> mobula.v1.AckEffects
+	61,  // 72: mobula.v1.Command.set_limits:type_name -> mobula.v1.SetLimits
+	65,  // 73: mobula.v1.Command.set_layout:type_name -> mobula.v1.SetLayout
+	66,  // 74: mobula.v1.Command.split:type_name -> mobula.v1.Split
+	67,  // 75: mobula.v1.Command.adopt:type_name -> mobula.v1.Adopt
+	68,  // 76: mobula.v1.Command.mirror:type_name -> mobula.v1.Mirror
+	56,  // 77: mobula.v1.Command.inherit_actor:type_name -> mobula.v1.InheritActor
+	37,  // 78: mobula.v1.Command.create_group:type_name -> mobula.v1.GroupRecord
+	37,  // 79: mobula.v1.Command.update_group:type_name -> mobula.v1.GroupRecord
+	39,  // 80: mobula.v1.Command.answer_group:type_name -> mobula.v1.GroupAnswer
+	55,  // 81: mobula.v1.Command.claim_actor:type_name -> mobula.v1.ClaimActor
+	30,  // 82: mobula.v1.Command.commit_checkpoint:type_name -> mobula.v1.CommitCheckpoint
+	25,  // 83: mobula.v1.Command.replace_actor:type_name -> mobula.v1.ReplaceActor
+	16,  // 84: mobula.v1.RegisterNode.ref:type_name -> mobula.v1.NodeRef
+	18,  // 85: mobula.v1.RegisterNode.resources:type_name -> mobula.v1.Quantity
+	20,  // 86: mobula.v1.RegisterNode.labels:type_name -> mobula.v1.NodeLabel
+	16,  // 87: mobula.v1.DrainNode.ref:type_name -> mobula.v1.NodeRef
+	16,  // 88: mobula.v1.MarkNodeDead.ref:type_name -> mobula.v1.NodeRef
+	17,  // 89: mobula.v1.MarkNodeDead.cause:type_name -> mobula.v1.Cause
+	111, // 90: mobula.v1.StartJob.language:type_name -> mobula.v1.Language
+	16,  // 91: mobula.v1.StartJob.node:type_name -> mobula.v1.NodeRef
 	3,   // 92: mobula.v1.FinishJob.status:type_name -> mobula.v1.JobStatus
-	16,  // 93: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
-	15,  // 94: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
-	15,  // 95: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
-	16,  // 96: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
-	31,  // 97: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
+	17,  // 93: mobula.v1.FinishJob.cause:type_name -> mobula.v1.Cause
+	16,  // 94: mobula.v1.CreateActor.node:type_name -> mobula.v1.NodeRef
+	16,  // 95: mobula.v1.MarkActorAlive.node:type_name -> mobula.v1.NodeRef
+	17,  // 96: mobula.v1.MarkActorDead.cause:type_name -> mobula.v1.Cause
+	32,  // 97: mobula.v1.PutFunctions.functions:type_name -> mobula.v1.FunctionRecord
 	11,  // 98: mobula.v1.PutKey.condition:type_name -> mobula.v1.PutKey.Condition
 	12,  // 99: mobula.v1.ClaimActor.kind:type_name -> mobula.v1.ClaimActor.Kind
-	15,  // 100: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
-	15,  // 101: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
-	15,  // 102: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
-	40,  // 103: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
-	15,  // 104: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
-	59,  // 105: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
+	16,  // 100: mobula.v1.ClaimActor.node:type_name -> mobula.v1.NodeRef
+	16,  // 101: mobula.v1.ClaimActor.previous_owner:type_name -> mobula.v1.NodeRef
+	16,  // 102: mobula.v1.InheritActor.node:type_name -> mobula.v1.NodeRef
+	41,  // 103: mobula.v1.PutLineage.records:type_name -> mobula.v1.LineageRecord
+	16,  // 104: mobula.v1.AckEffects.node:type_name -> mobula.v1.NodeRef
+	60,  // 105: mobula.v1.SetLimits.limits:type_name -> mobula.v1.StateLimits
 	5,   // 106: mobula.v1.ServerRecord.status:type_name -> mobula.v1.ServerStatus
-	61,  // 107: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
-	63,  // 108: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
-	62,  // 109: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
-	79,  // 110: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
-	14,  // 111: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
-	59,  // 112: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
+	62,  // 107: mobula.v1.Layout.servers:type_name -> mobula.v1.ServerRecord
+	64,  // 108: mobula.v1.Layout.shards:type_name -> mobula.v1.ShardRecord
+	63,  // 109: mobula.v1.SetLayout.layout:type_name -> mobula.v1.Layout
+	80,  // 110: mobula.v1.Adopt.records:type_name -> mobula.v1.SnapshotRecord
+	15,  // 111: mobula.v1.Mirror.records:type_name -> mobula.v1.Record
+	60,  // 112: mobula.v1.Mirror.limits:type_name -> mobula.v1.StateLimits
 	6,   // 113: mobula.v1.CommandResult.code:type_name -> mobula.v1.ResultCode
-	41,  // 114: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
-	15,  // 115: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
-	68,  // 116: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
-	69,  // 117: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
-	15,  // 118: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
-	73,  // 119: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
-	74,  // 120: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
-	75,  // 121: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
-	38,  // 122: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
-	68,  // 123: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
-	59,  // 124: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
-	62,  // 125: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
-	78,  // 126: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
-	14,  // 127: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
-	76,  // 128: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
-	77,  // 129: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
-	72,  // 130: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
-	80,  // 131: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
-	89,  // 132: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
-	69,  // 133: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
-	70,  // 134: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
+	42,  // 114: mobula.v1.Batch.commands:type_name -> mobula.v1.Command
+	16,  // 115: mobula.v1.Batch.sender:type_name -> mobula.v1.NodeRef
+	69,  // 116: mobula.v1.BatchResult.results:type_name -> mobula.v1.CommandResult
+	70,  // 117: mobula.v1.LogEntry.batches:type_name -> mobula.v1.Batch
+	16,  // 118: mobula.v1.Effect.node:type_name -> mobula.v1.NodeRef
+	74,  // 119: mobula.v1.Effect.drain:type_name -> mobula.v1.DrainEffect
+	75,  // 120: mobula.v1.Effect.end_actor:type_name -> mobula.v1.EndActorEffect
+	76,  // 121: mobula.v1.Effect.end_job:type_name -> mobula.v1.EndJobEffect
+	39,  // 122: mobula.v1.Effect.group_answer:type_name -> mobula.v1.GroupAnswer
+	69,  // 123: mobula.v1.ResultRecord.result:type_name -> mobula.v1.CommandResult
+	60,  // 124: mobula.v1.StateHeader.limits:type_name -> mobula.v1.StateLimits
+	63,  // 125: mobula.v1.StateHeader.layout:type_name -> mobula.v1.Layout
+	79,  // 126: mobula.v1.SnapshotRecord.header:type_name -> mobula.v1.StateHeader
+	15,  // 127: mobula.v1.SnapshotRecord.record:type_name -> mobula.v1.Record
+	77,  // 128: mobula.v1.SnapshotRecord.client:type_name -> mobula.v1.ClientRecord
+	78,  // 129: mobula.v1.SnapshotRecord.result:type_name -> mobula.v1.ResultRecord
+	73,  // 130: mobula.v1.SnapshotRecord.effect:type_name -> mobula.v1.Effect
+	81,  // 131: mobula.v1.SnapshotRecord.trailer:type_name -> mobula.v1.SnapshotTrailer
+	91,  // 132: mobula.v1.SnapshotRecord.journal:type_name -> mobula.v1.RecordEvent
+	70,  // 133: mobula.v1.ApplyCommandsRequest.batch:type_name -> mobula.v1.Batch
+	71,  // 134: mobula.v1.ApplyCommandsResponse.result:type_name -> mobula.v1.BatchResult
 	7,   // 135: mobula.v1.GetRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	13,  // 136: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
-	14,  // 137: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
+	14,  // 136: mobula.v1.GetRecordsRequest.keys:type_name -> mobula.v1.RecordKey
+	15,  // 137: mobula.v1.GetRecordsResponse.records:type_name -> mobula.v1.Record
 	7,   // 138: mobula.v1.ListRecordsRequest.consistency:type_name -> mobula.v1.Consistency
-	13,  // 139: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	14,  // 140: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
-	13,  // 141: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
-	89,  // 142: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
-	8,   // 143: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
-	13,  // 144: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
-	14,  // 145: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
-	15,  // 146: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
-	72,  // 147: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
-	59,  // 148: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
-	15,  // 149: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
-	17,  // 150: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
-	15,  // 151: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
-	17,  // 152: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
-	19,  // 153: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
-	98,  // 154: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
-	15,  // 155: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
-	15,  // 156: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
-	100, // 157: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
-	114, // 158: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
-	100, // 159: mobula.v1.PlaceBundlesRequest.kept:type_name -> mobula.v1.BundleDemand
-	17,  // 160: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
-	19,  // 161: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
-	98,  // 162: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
-	104, // 163: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
-	15,  // 164: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
-	17,  // 165: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
-	15,  // 166: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
-	81,  // 167: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
-	83,  // 168: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
-	85,  // 169: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
-	87,  // 170: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
-	90,  // 171: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
-	92,  // 172: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
-	94,  // 173: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
-	96,  // 174: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
-	99,  // 175: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
-	102, // 176: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
-	105, // 177: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
-	107, // 178: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
-	82,  // 179: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
-	84,  // 180: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
-	86,  // 181: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
-	88,  // 182: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
-	91,  // 183: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
-	93,  // 184: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
-	95,  // 185: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
-	97,  // 186: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
-	101, // 187: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
-	103, // 188: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
-	106, // 189: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
-	108, // 190: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
-	179, // [179:191] is the sub-list for method output_type
-	167, // [167:179] is the sub-list for method input_type
-	167, // [167:167] is the sub-list for extension type_name
-	167, // [167:167] is the sub-list for extension extendee
-	0,   // [0:167] is the sub-list for field type_name
+	14,  // 139: mobula.v1.ListRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	15,  // 140: mobula.v1.ListRecordsResponse.records:type_name -> mobula.v1.Record
+	14,  // 141: mobula.v1.WatchRecordsRequest.prefix:type_name -> mobula.v1.RecordKey
+	89,  // 142: mobula.v1.WatchRecordsRequest.topics:type_name -> mobula.v1.Topic
+	89,  // 143: mobula.v1.WatchRecordsRequest.new_topics:type_name -> mobula.v1.Topic
+	13,  // 144: mobula.v1.Topic.kind:type_name -> mobula.v1.Topic.Kind
+	91,  // 145: mobula.v1.WatchRecordsResponse.events:type_name -> mobula.v1.RecordEvent
+	8,   // 146: mobula.v1.RecordEvent.type:type_name -> mobula.v1.EventType
+	14,  // 147: mobula.v1.RecordEvent.key:type_name -> mobula.v1.RecordKey
+	15,  // 148: mobula.v1.RecordEvent.record:type_name -> mobula.v1.Record
+	16,  // 149: mobula.v1.WatchEffectsRequest.node:type_name -> mobula.v1.NodeRef
+	73,  // 150: mobula.v1.WatchEffectsResponse.effects:type_name -> mobula.v1.Effect
+	60,  // 151: mobula.v1.GetShardResponse.limits:type_name -> mobula.v1.StateLimits
+	16,  // 152: mobula.v1.BeatRequest.ref:type_name -> mobula.v1.NodeRef
+	18,  // 153: mobula.v1.BeatRequest.free:type_name -> mobula.v1.Quantity
+	16,  // 154: mobula.v1.FindRoomRequest.from:type_name -> mobula.v1.NodeRef
+	18,  // 155: mobula.v1.FindRoomRequest.demand:type_name -> mobula.v1.Quantity
+	20,  // 156: mobula.v1.FindRoomRequest.labels:type_name -> mobula.v1.NodeLabel
+	100, // 157: mobula.v1.FindRoomResponse.rooms:type_name -> mobula.v1.Room
+	16,  // 158: mobula.v1.Room.ref:type_name -> mobula.v1.NodeRef
+	16,  // 159: mobula.v1.PlaceBundlesRequest.from:type_name -> mobula.v1.NodeRef
+	102, // 160: mobula.v1.PlaceBundlesRequest.bundles:type_name -> mobula.v1.BundleDemand
+	116, // 161: mobula.v1.PlaceBundlesRequest.strategy:type_name -> mobula.v1.PlacementGroupStrategy
+	102, // 162: mobula.v1.PlaceBundlesRequest.kept:type_name -> mobula.v1.BundleDemand
+	18,  // 163: mobula.v1.BundleDemand.demand:type_name -> mobula.v1.Quantity
+	20,  // 164: mobula.v1.BundleDemand.labels:type_name -> mobula.v1.NodeLabel
+	100, // 165: mobula.v1.PlaceBundlesResponse.rooms:type_name -> mobula.v1.Room
+	106, // 166: mobula.v1.GetLoadsResponse.loads:type_name -> mobula.v1.NodeLoad
+	16,  // 167: mobula.v1.NodeLoad.ref:type_name -> mobula.v1.NodeRef
+	18,  // 168: mobula.v1.NodeLoad.free:type_name -> mobula.v1.Quantity
+	16,  // 169: mobula.v1.JoinRequest.ref:type_name -> mobula.v1.NodeRef
+	82,  // 170: mobula.v1.ControlPlaneService.ApplyCommands:input_type -> mobula.v1.ApplyCommandsRequest
+	84,  // 171: mobula.v1.ControlPlaneService.GetRecords:input_type -> mobula.v1.GetRecordsRequest
+	86,  // 172: mobula.v1.ControlPlaneService.ListRecords:input_type -> mobula.v1.ListRecordsRequest
+	88,  // 173: mobula.v1.ControlPlaneService.WatchRecords:input_type -> mobula.v1.WatchRecordsRequest
+	92,  // 174: mobula.v1.ControlPlaneService.WatchEffects:input_type -> mobula.v1.WatchEffectsRequest
+	94,  // 175: mobula.v1.ControlPlaneService.GetShard:input_type -> mobula.v1.GetShardRequest
+	96,  // 176: mobula.v1.ControlPlaneService.Beat:input_type -> mobula.v1.BeatRequest
+	98,  // 177: mobula.v1.ControlPlaneService.FindRoom:input_type -> mobula.v1.FindRoomRequest
+	101, // 178: mobula.v1.ControlPlaneService.PlaceBundles:input_type -> mobula.v1.PlaceBundlesRequest
+	104, // 179: mobula.v1.ControlPlaneService.GetLoads:input_type -> mobula.v1.GetLoadsRequest
+	107, // 180: mobula.v1.ClusterService.Join:input_type -> mobula.v1.JoinRequest
+	109, // 181: mobula.v1.ClusterService.Renew:input_type -> mobula.v1.RenewRequest
+	83,  // 182: mobula.v1.ControlPlaneService.ApplyCommands:output_type -> mobula.v1.ApplyCommandsResponse
+	85,  // 183: mobula.v1.ControlPlaneService.GetRecords:output_type -> mobula.v1.GetRecordsResponse
+	87,  // 184: mobula.v1.ControlPlaneService.ListRecords:output_type -> mobula.v1.ListRecordsResponse
+	90,  // 185: mobula.v1.ControlPlaneService.WatchRecords:output_type -> mobula.v1.WatchRecordsResponse
+	93,  // 186: mobula.v1.ControlPlaneService.WatchEffects:output_type -> mobula.v1.WatchEffectsResponse
+	95,  // 187: mobula.v1.ControlPlaneService.GetShard:output_type -> mobula.v1.GetShardResponse
+	97,  // 188: mobula.v1.ControlPlaneService.Beat:output_type -> mobula.v1.BeatResponse
+	99,  // 189: mobula.v1.ControlPlaneService.FindRoom:output_type -> mobula.v1.FindRoomResponse
+	103, // 190: mobula.v1.ControlPlaneService.PlaceBundles:output_type -> mobula.v1.PlaceBundlesResponse
+	105, // 191: mobula.v1.ControlPlaneService.GetLoads:output_type -> mobula.v1.GetLoadsResponse
+	108, // 192: mobula.v1.ClusterService.Join:output_type -> mobula.v1.JoinResponse
+	110, // 193: mobula.v1.ClusterService.Renew:output_type -> mobula.v1.RenewResponse
+	182, // [182:194] is the sub-list for method output_type
+	170, // [170:182] is the sub-list for method input_type
+	170, // [170:170] is the sub-list for extension type_name
+	170, // [170:170] is the sub-list for extension extendee
+	0,   // [0:170] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_controlplane_proto_init() }
@@ -10415,8 +10584,8 @@ func file_mobula_v1_controlplane_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mobula_v1_controlplane_proto_rawDesc), len(file_mobula_v1_controlplane_proto_rawDesc)),
-			NumEnums:      13,
-			NumMessages:   96,
+			NumEnums:      14,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

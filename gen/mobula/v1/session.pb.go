@@ -2882,6 +2882,8 @@ type Vacancy struct {
 	AnyBundle bool `protobuf:"varint,16,opt,name=any_bundle,json=anyBundle,proto3" json:"any_bundle,omitempty"`
 	// With DRAINING_COPIED: objects, 20 bytes each, that the sender still holds at their draining owner. These holds do not delay the drain.
 	CopiedObjectIds []byte `protobuf:"bytes,17,opt,name=copied_object_ids,json=copiedObjectIds,proto3" json:"copied_object_ids,omitempty"`
+	// In a report of capacity: the sender has accelerators.
+	HasAccelerators bool `protobuf:"varint,18,opt,name=has_accelerators,json=hasAccelerators,proto3" json:"has_accelerators,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3034,6 +3036,13 @@ func (x *Vacancy) GetCopiedObjectIds() []byte {
 		return x.CopiedObjectIds
 	}
 	return nil
+}
+
+func (x *Vacancy) GetHasAccelerators() bool {
+	if x != nil {
+		return x.HasAccelerators
+	}
+	return false
 }
 
 // Location is a message about the copies of a stored value. A node's upstream is the peer at which it holds the object.
@@ -8275,7 +8284,7 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x1d\n" +
 	"\n" +
 	"item_bytes\x18\x04 \x01(\x04R\titemBytes\x12 \n" +
-	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xbd\x04\n" +
+	"\voverflowing\x18\x05 \x01(\bR\voverflowing\"\xe8\x04\n" +
 	"\aVacancy\x12\x1a\n" +
 	"\btemplate\x18\x01 \x01(\rR\btemplate\x12\x14\n" +
 	"\x05tasks\x18\x02 \x01(\rR\x05tasks\x12\x12\n" +
@@ -8298,7 +8307,8 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"drainRound\x12\x1d\n" +
 	"\n" +
 	"any_bundle\x18\x10 \x01(\bR\tanyBundle\x12*\n" +
-	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\"\x8b\x04\n" +
+	"\x11copied_object_ids\x18\x11 \x01(\fR\x0fcopiedObjectIds\x12)\n" +
+	"\x10has_accelerators\x18\x12 \x01(\bR\x0fhasAccelerators\"\x8b\x04\n" +
 	"\bLocation\x12&\n" +
 	"\x02op\x18\x01 \x01(\x0e2\x16.mobula.v1.Location.OpR\x02op\x12\x1b\n" +
 	"\tobject_id\x18\x02 \x01(\fR\bobjectId\x12\x14\n" +

@@ -1778,6 +1778,18 @@ func (m *Vacancy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.HasAccelerators {
+		i--
+		if m.HasAccelerators {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x90
+	}
 	if len(m.CopiedObjectIds) > 0 {
 		i -= len(m.CopiedObjectIds)
 		copy(dAtA[i:], m.CopiedObjectIds)
@@ -7299,6 +7311,9 @@ func (m *Vacancy) SizeVT() (n int) {
 	l = len(m.CopiedObjectIds)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.HasAccelerators {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -14125,6 +14140,26 @@ func (m *Vacancy) UnmarshalVT(dAtA []byte) error {
 				m.CopiedObjectIds = []byte{}
 			}
 			iNdEx = postIndex
+		case 18:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HasAccelerators", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HasAccelerators = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -30729,6 +30764,26 @@ func (m *Vacancy) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.CopiedObjectIds = dAtA[iNdEx:postIndex]
 			iNdEx = postIndex
+		case 18:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field HasAccelerators", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.HasAccelerators = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

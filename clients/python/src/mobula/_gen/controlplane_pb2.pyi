@@ -1293,16 +1293,46 @@ class ListRecordsResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[Record, _Mapping]]] = ..., next_page_token: _Optional[bytes] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class WatchRecordsRequest(_message.Message):
-    __slots__ = ("prefix", "after_revision", "include_existing", "shard")
+    __slots__ = ("prefix", "after_revision", "include_existing", "shard", "topics", "new_topics")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     AFTER_REVISION_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_EXISTING_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    NEW_TOPICS_FIELD_NUMBER: _ClassVar[int]
     prefix: RecordKey
     after_revision: int
     include_existing: bool
     shard: int
-    def __init__(self, prefix: _Optional[_Union[RecordKey, _Mapping]] = ..., after_revision: _Optional[int] = ..., include_existing: bool = ..., shard: _Optional[int] = ...) -> None: ...
+    topics: _containers.RepeatedCompositeFieldContainer[Topic]
+    new_topics: _containers.RepeatedCompositeFieldContainer[Topic]
+    def __init__(self, prefix: _Optional[_Union[RecordKey, _Mapping]] = ..., after_revision: _Optional[int] = ..., include_existing: bool = ..., shard: _Optional[int] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., new_topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ...) -> None: ...
+
+class Topic(_message.Message):
+    __slots__ = ("kind", "id")
+    class Kind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        KIND_UNSPECIFIED: _ClassVar[Topic.Kind]
+        KIND_RECORD: _ClassVar[Topic.Kind]
+        KIND_ALL_NODES: _ClassVar[Topic.Kind]
+        KIND_DEATHS: _ClassVar[Topic.Kind]
+        KIND_SERVERS: _ClassVar[Topic.Kind]
+        KIND_PLAIN_NODES: _ClassVar[Topic.Kind]
+        KIND_GROUPS_OF_NODE: _ClassVar[Topic.Kind]
+        KIND_DAMAGED_GROUPS: _ClassVar[Topic.Kind]
+    KIND_UNSPECIFIED: Topic.Kind
+    KIND_RECORD: Topic.Kind
+    KIND_ALL_NODES: Topic.Kind
+    KIND_DEATHS: Topic.Kind
+    KIND_SERVERS: Topic.Kind
+    KIND_PLAIN_NODES: Topic.Kind
+    KIND_GROUPS_OF_NODE: Topic.Kind
+    KIND_DAMAGED_GROUPS: Topic.Kind
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    kind: Topic.Kind
+    id: bytes
+    def __init__(self, kind: _Optional[_Union[Topic.Kind, str]] = ..., id: _Optional[bytes] = ...) -> None: ...
 
 class WatchRecordsResponse(_message.Message):
     __slots__ = ("events", "revision", "synced", "cut")

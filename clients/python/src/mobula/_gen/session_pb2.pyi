@@ -515,7 +515,7 @@ class Credit(_message.Message):
     def __init__(self, acked: _Optional[int] = ..., bytes: _Optional[int] = ..., count: _Optional[int] = ..., item_bytes: _Optional[int] = ..., overflowing: bool = ...) -> None: ...
 
 class Vacancy(_message.Message):
-    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns", "standby_limit", "standby_wait_ns", "ahead", "drain_round", "any_bundle", "copied_object_ids")
+    __slots__ = ("template", "tasks", "asks", "draining", "refusal", "concurrent", "overdue", "recall", "use_own_bundles", "asked_ns", "round_trip_ns", "standby_limit", "standby_wait_ns", "ahead", "drain_round", "any_bundle", "copied_object_ids", "has_accelerators")
     TEMPLATE_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     ASKS_FIELD_NUMBER: _ClassVar[int]
@@ -533,6 +533,7 @@ class Vacancy(_message.Message):
     DRAIN_ROUND_FIELD_NUMBER: _ClassVar[int]
     ANY_BUNDLE_FIELD_NUMBER: _ClassVar[int]
     COPIED_OBJECT_IDS_FIELD_NUMBER: _ClassVar[int]
+    HAS_ACCELERATORS_FIELD_NUMBER: _ClassVar[int]
     template: int
     tasks: int
     asks: bool
@@ -550,7 +551,8 @@ class Vacancy(_message.Message):
     drain_round: int
     any_bundle: bool
     copied_object_ids: bytes
-    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ..., standby_limit: _Optional[int] = ..., standby_wait_ns: _Optional[int] = ..., ahead: _Optional[str] = ..., drain_round: _Optional[int] = ..., any_bundle: bool = ..., copied_object_ids: _Optional[bytes] = ...) -> None: ...
+    has_accelerators: bool
+    def __init__(self, template: _Optional[int] = ..., tasks: _Optional[int] = ..., asks: bool = ..., draining: _Optional[_Union[Draining, str]] = ..., refusal: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., concurrent: _Optional[int] = ..., overdue: bool = ..., recall: bool = ..., use_own_bundles: bool = ..., asked_ns: _Optional[int] = ..., round_trip_ns: _Optional[int] = ..., standby_limit: _Optional[int] = ..., standby_wait_ns: _Optional[int] = ..., ahead: _Optional[str] = ..., drain_round: _Optional[int] = ..., any_bundle: bool = ..., copied_object_ids: _Optional[bytes] = ..., has_accelerators: bool = ...) -> None: ...
 
 class Location(_message.Message):
     __slots__ = ("op", "object_id", "stamp", "number", "node_id", "address", "avoid", "receiving", "value", "rate", "file_kind", "file_size", "optional_source")
