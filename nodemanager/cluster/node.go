@@ -73,12 +73,12 @@ func newComponents(core service.Components, clients service.ClientRoutes) *Compo
 	k, o, w, x := core.Kernel, core.Objects, core.Workers, core.Execution
 	c := &Components{Shared: k.Shared, Components: core, clients: clients}
 	c.Distribution = distribution.New(k)
-	c.Peers = peers.New(k, o, x, c.Distribution.Reader, func(j *kernel.Job) {
-		c.Forwarding.Spillback.ForwardAllExcess(j)
+	c.Peers = peers.New(k, o, x, c.Distribution.Reader, func(l *kernel.Link) {
+		c.Forwarding.Spillback.OnLinkOpened(l)
 	})
 	c.Remote = remoteobjects.New(k, o, x, c.Peers, c.Distribution.Traffic)
 	c.Forwarding = forward.New(k, o, core.Observation, x, c.Peers, c.Remote)
-	c.Recovery = recovery.New(k, o, w, x, c.Peers, c.Remote, c.Forwarding, c.onNodeRecord)
+	c.Recovery = recovery.New(k, o, w, x, c.Peers, c.Remote, c.Forwarding, c.onNodes)
 	c.CheckpointFiles = checkpointfiles.New(k, c.Peers, c.Remote)
 	c.Recovery.RestorableFiles.Connect(c.CheckpointFiles.Programs, c.CheckpointFiles.Holds)
 	c.Remote.Connect(c.Forwarding.Reconstruction, c.Forwarding.Spillback, c.Recovery.Renewer)

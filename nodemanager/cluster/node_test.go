@@ -33,6 +33,8 @@ func TestEveryComponentIsConnected(t *testing.T) {
 
 // setLater lists the fields that are nil on a new node, and says when each is set.
 var setLater = map[string]string{
+	"kernel.Watch.reopen":         "when the watch is opened",
+	"peers.JobFollower.watch":     "when the node first follows a job",
 	"objects.Overflow.refusal":    "when a batch is not stored",
 	"peers.JobFollower.stopWatch": "when the node first follows a job",
 }

@@ -2,9 +2,12 @@ package cluster
 
 import (
 	"context"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/topic"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/recovery"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
@@ -32,10 +35,12 @@ func (c checkpointPort) DescribeRefs(state *mobulav1.CheckpointState, refs []*ow
 }
 
 func (c checkpointPort) ProvideRefs(s *kernel.Session, state *mobulav1.CheckpointState) {
+	c.followJoins(s.Job)
 	c.Recovery.Checkpoints.ProvideRefs(s, state)
 }
 
 func (c checkpointPort) AwaitSpec(ctx context.Context, a *kernel.Actor) error {
+	c.Loop.Locked(func() { c.followJoins(a.Job) })
 	if err := c.Recovery.Checkpoints.AwaitSpec(ctx, a); err != nil {
 		return err
 	}
@@ -56,17 +61,31 @@ func (c checkpointPort) NeedsCopy(state *mobulav1.CheckpointState) bool {
 
 func (c checkpointPort) LastCopies() int { return c.CheckpointFiles.Sweeper.LastCopies() }
 
-// onNodeRecord routes a change of the table of nodes to the components that keep copies on other nodes, and to
-// spillback.
-func (c *Components) onNodeRecord(node id.Node, r *mobulav1.NodeRecord) {
-	if r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE {
-		c.Forwarding.Spillback.OnNodeAlive(node)
+// followJoins has this node told of the nodes that join, if they need the program of a job whose actor has a
+// checkpoint (see CheckpointInputs.OnNodeJoined).
+func (c checkpointPort) followJoins(j *kernel.Job) {
+	if c.Config.Network != nil && c.Peers.Links.DescribeJob(j).GetSendsExecutable() {
+		c.Peers.Nodes.Need(topic.AllNodes)
 	}
-	if !c.CheckpointFiles.Nodes.OnRecord(node, r) {
+}
+
+// onNodes routes an update of the watch of nodes to the components that keep copies on other nodes, and to those that
+// place tasks.
+func (c *Components) onNodes(u recovery.NodeUpdate) {
+	changed, joined := c.CheckpointFiles.Nodes.OnRecords(u.Records, u.Complete)
+	for _, node := range kernel.SortedIDs(u.Records) {
+		if u.Records[node].GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE {
+			c.Forwarding.Spillback.OnNodeAlive(node)
+		}
+	}
+	if len(u.Read) > 0 {
+		c.Forwarding.GroupDirectory.OnNodesRead()
+	} else if !changed {
 		return
 	}
 	c.CheckpointFiles.Repairer.Wake()
-	if c.Checkpoints.Committer.OnNodesChanged(); r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE {
+	c.Checkpoints.Committer.OnNodesChanged()
+	if joined && (u.Complete || !slices.Contains(u.Read, topic.AllNodes)) { // Otherwise they are only new to this node.
 		c.Recovery.Checkpoints.OnNodeJoined()
 	}
 }

@@ -344,16 +344,21 @@ func (c *Control) WatchEffects(
 // deathStream is the stream of nodes that are declared dead, or that have started again.
 type deathStream struct {
 	grpc.ClientStream
-	ctx context.Context
-	c   *Control
+	ctx    context.Context
+	c      *Control
+	synced bool
 }
 
-// Recv returns the next one.
+// Recv first says that no records exist, and then returns the next one.
 func (s *deathStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
+	if !s.synced {
+		s.synced = true
+		return &mobulav1.WatchRecordsResponse{Synced: true}, nil
+	}
 	select {
 	case node := <-s.c.Returns:
 		event := &mobulav1.RecordEvent{Key: &mobulav1.RecordKey{Id: node[:]}, Record: NodeRecord(node)}
-		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{event}, Synced: true}, nil
+		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{event}}, nil
 	case node := <-s.c.Deaths:
 		record := &mobulav1.NodeRecord{
 			Ref:    &mobulav1.NodeRef{NodeId: node[:], Epoch: 1},
@@ -363,7 +368,7 @@ func (s *deathStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
 		event := &mobulav1.RecordEvent{
 			Key: &mobulav1.RecordKey{Id: node[:]}, Record: &mobulav1.Record{Kind: &mobulav1.Record_Node{Node: record}},
 		}
-		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{event}, Synced: true}, nil
+		return &mobulav1.WatchRecordsResponse{Events: []*mobulav1.RecordEvent{event}}, nil
 	case <-s.ctx.Done():
 		return nil, errors.New("the stream has ended")
 	}

@@ -136,7 +136,7 @@ func (s *groupStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
 	}
 	var records []*mobulav1.Record
 	records, s.changed = s.table.all()
-	m := new(mobulav1.WatchRecordsResponse)
+	m := &mobulav1.WatchRecordsResponse{Synced: true}
 	for _, r := range records {
 		key := &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS, Id: r.GetGroup().GetGroupId()}
 		m.Events = append(m.Events, &mobulav1.RecordEvent{Key: key, Record: r})

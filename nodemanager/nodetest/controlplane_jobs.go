@@ -2,6 +2,8 @@ package nodetest
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -51,7 +53,7 @@ func (r *JobRecords) Put(record *mobulav1.JobRecord) {
 	r.changed = make(chan struct{})
 }
 
-// jobStream is a watch of the table. It reports each change as a new beginning, after which every record may differ.
+// jobStream is a watch of the table. It sends all records after each change.
 type jobStream struct {
 	grpc.ClientStream
 	ctx     context.Context
@@ -71,5 +73,9 @@ func (s *jobStream) Recv() (*mobulav1.WatchRecordsResponse, error) {
 	s.records.mu.Lock()
 	defer s.records.mu.Unlock()
 	s.changed = s.records.changed
-	return &mobulav1.WatchRecordsResponse{Synced: true}, nil
+	m := &mobulav1.WatchRecordsResponse{Synced: true}
+	for _, job := range slices.Sorted(maps.Keys(s.records.byID)) {
+		m.Events = append(m.Events, &mobulav1.RecordEvent{Key: &mobulav1.RecordKey{Id: []byte(job)}})
+	}
+	return m, nil
 }

@@ -44,7 +44,7 @@ func New(k *kernel.Components, p *peers.Components, r *remoteobjects.Components)
 	c := &Components{
 		Nodes: &LiveNodes{
 			self: k.ID, epochs: make(map[id.Node]uint64), servers: make(map[id.Node]*mobulav1.NodeRecord),
-			hasServers: k.Config.IsServer(),
+			hasServers: k.Config.IsServer(), watch: p.Nodes,
 		},
 		Holds: &Holds{Shared: k.Shared, recorder: k.Recorder, firstSeen: make(map[uint64]time.Time)},
 	}

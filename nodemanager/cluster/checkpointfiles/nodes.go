@@ -5,20 +5,15 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"maps"
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/topic"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
-
-// isServer reports whether a node runs the control plane.
-func isServer(n *mobulav1.NodeRecord) bool {
-	return slices.ContainsFunc(n.GetLabels(), func(l *mobulav1.NodeLabel) bool {
-		return l.GetName() == kernel.RoleLabel && l.GetValue() == kernel.ServerRole
-	})
-}
 
 // isAmong reports whether a node is one of the places of a file.
 func isAmong(n *mobulav1.NodeRecord, places [][]byte) bool {
@@ -41,21 +36,39 @@ func copiesNeeded(cfg *kernel.Config, others int) int {
 	return max(1, min(live, cmp.Or(servers, live)/2+1)) - self
 }
 
-// LiveNodes follows the other nodes that can keep copies.
+// LiveNodes follows the other nodes that can keep copies. These are the servers. Only where the servers are not nodes
+// does it follow all nodes, and only once a state needs a copy.
 type LiveNodes struct {
+	watch      *kernel.Watch
 	self       id.Node
 	epochs     map[id.Node]uint64               // of the nodes that are alive and are not drained
 	servers    map[id.Node]*mobulav1.NodeRecord // those that are not dead. A drained server keeps its disk
 	hasServers bool                             // the servers of this cluster are nodes
 }
 
-// OnRecord notes the record of a node, which is nil after its deletion. It reports whether the live nodes have changed.
-func (ln *LiveNodes) OnRecord(node id.Node, r *mobulav1.NodeRecord) (changed bool) {
+// OnRecords notes changed records. A nil record is deleted. If complete is set, there are no other records. It reports
+// whether the live nodes have changed, and whether one has joined.
+func (ln *LiveNodes) OnRecords(records map[id.Node]*mobulav1.NodeRecord, complete bool) (changed, joined bool) {
+	if complete {
+		for _, node := range slices.AppendSeq(slices.Collect(maps.Keys(ln.epochs)), maps.Keys(ln.servers)) {
+			changed = records[node] == nil && ln.onRecord(node, nil) || changed
+		}
+	}
+	for node, r := range records {
+		if ln.onRecord(node, r) {
+			changed, joined = true, joined || r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE
+		}
+	}
+	return changed, joined
+}
+
+// onRecord notes the record of a node, which is nil after its deletion. It reports whether the live nodes have changed.
+func (ln *LiveNodes) onRecord(node id.Node, r *mobulav1.NodeRecord) (changed bool) {
 	before, serverBefore := ln.epochs[node], ln.servers[node].GetRef().GetEpoch()
 	if delete(ln.epochs, node); node != ln.self && r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE {
 		ln.epochs[node] = r.GetRef().GetEpoch()
 	}
-	if delete(ln.servers, node); node != ln.self && isServer(r) {
+	if delete(ln.servers, node); node != ln.self && topic.IsServer(r) {
 		if ln.hasServers = true; r.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD {
 			ln.servers[node] = r
 		}
@@ -66,7 +79,8 @@ func (ln *LiveNodes) OnRecord(node id.Node, r *mobulav1.NodeRecord) (changed boo
 // NeedsCopy reports whether a state must be committed again, because no other live node has it although there is such a
 // node. That is never so if the servers are nodes, because the Repairer then restores the copies.
 func (ln *LiveNodes) NeedsCopy(state *mobulav1.CheckpointState) bool {
-	return !ln.hasServers && ln.lackCopy(state.GetPlaces())
+	return !ln.hasServers && ln.watch.Holds(topic.Servers) && ln.watch.Need(topic.AllNodes) &&
+		ln.lackCopy(state.GetPlaces())
 }
 
 // serversAreNodes reports whether the servers keep the files.
@@ -97,7 +111,7 @@ type otherNodes struct {
 // serversAnd returns the servers, and the nodes that are among some places.
 func (o otherNodes) serversAnd(places [][]byte) []*mobulav1.NodeRecord {
 	return slices.DeleteFunc(slices.Clone(o.all), func(n *mobulav1.NodeRecord) bool {
-		return !isServer(n) && !isAmong(n, places)
+		return !topic.IsServer(n) && !isAmong(n, places)
 	})
 }
 
@@ -117,7 +131,7 @@ func (nl *nodeLister) list(ctx context.Context, seed []byte) (o otherNodes, err 
 		func(records []*mobulav1.Record) {
 			for _, r := range records {
 				n := r.GetNode()
-				o.hasServers = o.hasServers || isServer(n)
+				o.hasServers = o.hasServers || topic.IsServer(n)
 				if n.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_DEAD &&
 					!bytes.Equal(n.GetRef().GetNodeId(), nl.ID[:]) {
 					o.all = append(o.all, n)

@@ -3,18 +3,20 @@ package forward
 import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/topic"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/objects"
 	"github.com/mobula-dev/mobula/nodemanager/node/observation"
+	"github.com/mobula-dev/mobula/nodemanager/pure/grouprecords"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
 
 // Components are the components of this package.
 type Components struct {
-	Nodes          *NodeKinds
+	Nodes          *NodeDirectory
 	Kills          *KillRecords
 	RemoteActors   *RemoteActors
 	Resolver       *Resolver
@@ -40,7 +42,10 @@ func New(
 	p *peers.Components,
 	r *remoteobjects.Components,
 ) *Components {
-	c := &Components{Nodes: new(NodeKinds)}
+	c := &Components{Nodes: &NodeDirectory{
+		watch: p.Nodes, accelerated: k.Config.Network != nil && hasAccelerators(k.Sched.Ledger()),
+		records: make(map[id.Node]*mobulav1.NodeRecord), plain: make(map[id.Node]*mobulav1.NodeRecord),
+	}}
 	c.Kills = &KillRecords{Shared: k.Shared, recorder: k.Recorder}
 	c.RemoteActors = &RemoteActors{Shared: k.Shared, answers: o.Answers, actors: x.Actors, remote: r.Table}
 	c.Resolver = &Resolver{
@@ -66,7 +71,7 @@ func New(
 		copies: r.Copies,
 	}
 	c.Arbiter = &Arbiter{Shared: k.Shared, orphans: x.Orphans, activity: ob.Activity}
-	rooms := &roomFinder{Shared: k.Shared, peers: p.Links, remote: r.Table, nodes: c.Nodes}
+	rooms := &roomFinder{Shared: k.Shared, recorder: k.Recorder, peers: p.Links, remote: r.Table, nodes: c.Nodes}
 	declines := &decliner{Shared: k.Shared, tasks: x.Tasks, actors: x.Actors}
 	c.Spillback = &Spillback{
 		Shared: k.Shared, tracing: ob.Tracing, aliases: r.Aliases, jobs: k.Jobs, objects: o.Table,
@@ -80,13 +85,14 @@ func New(
 	}
 	c.GroupPlanner = &GroupPlanner{
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, groups: x.Groups, spillback: c.Spillback,
-		yielder: yielder,
+		yielder: yielder, unanswered: make(map[hostRequest]bool),
 	}
 	c.GroupDirectory = &GroupDirectory{
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, queries: k.Queries, spillback: c.Spillback,
 		groups: x.Groups, planner: c.GroupPlanner, yielder: yielder, orphans: x.OrphanedGroups,
-		records: make(map[[16]byte]*mobulav1.GroupRecord), nodeLabels: make(map[id.Node]map[string]string),
+		nodes: c.Nodes, watch: kernel.NewWatch(k.Shared, topic.Groups, topic.GroupsOf(k.ID)),
 	}
+	c.GroupDirectory.records = grouprecords.New(k.ID, c.GroupDirectory.followByID)
 	c.Retries = &TaskRetries{Shared: k.Shared, tasks: x.Tasks, peers: p.Links, lineage: r.Lineage, arbiter: c.Arbiter}
 	c.Speculator = &Speculator{
 		Shared: k.Shared, running: k.Running, tasks: x.Tasks, peers: p.Links, spillback: c.Spillback,

@@ -24,6 +24,7 @@ type forwarding struct {
 	selectedFor  *kernel.Template // the template for which the peer was selected
 	hint         uint32           // how many tasks of that template the peer had room for at the time
 	heardAt      int64            // when the latest result, capacity report or answer to a check has arrived
+	accelerated  bool             // the peer has reported that it has accelerators
 	silence      silence
 	liveness     speculation.Peer
 	roundTrip    scheduler.RoundTrip // measured with the requests for capacity reports
@@ -230,3 +231,6 @@ func CountFinished(t *kernel.Task) {
 		o.give()
 	}
 }
+
+// notePeerKind remembers whether a capacity report has said that the peer has accelerators.
+func (fw *forwarding) notePeerKind(accelerated bool) { fw.accelerated = fw.accelerated || accelerated }

@@ -3,16 +3,17 @@ package forward
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/topic"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/pure/bundleplan"
+	"github.com/mobula-dev/mobula/nodemanager/pure/grouprecords"
+	"github.com/mobula-dev/mobula/nodemanager/pure/watch"
 	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
@@ -24,13 +25,12 @@ const (
 	unrecordedQueryWait = 5 * time.Second  // limits.md: unrecordedGroupQuery
 )
 
-// GroupDirectory keeps a copy of the control plane's records of placement groups, and makes this node do what they say
-// (ADR 55). The node manages the groups that name it as their manager, reserves the bundles for which they list it as a
-// host, and stops the groups that are removed. A persistent node without peers records only its detached groups.
+// GroupDirectory follows the records of the placement groups that concern this node, and makes the node do what they
+// say (ADR 55). The node manages the groups that name it as their manager, reserves the bundles for which they list it
+// as a host, and stops the groups that are removed. Package grouprecords decides which copies it keeps. A persistent
+// node without peers records only its detached groups.
 //
-// Invariants:
-//   - A copy is never replaced by an earlier one. Once it says that the group is removed, it keeps saying so.
-//   - A group that this node removes is removed here at once, and then in its record.
+// Invariant: a group that this node removes is removed here at once, and then in its record.
 //
 // Run and the methods that take a context run without the lock.
 type GroupDirectory struct {
@@ -44,85 +44,84 @@ type GroupDirectory struct {
 	yielder   *groupYielder
 	orphans   *execution.OrphanedGroups
 
-	records    map[[16]byte]*mobulav1.GroupRecord
-	nodeLabels map[id.Node]map[string]string // of the live nodes, for the selectors of work in groups
-	searches   int                           // how many templates wait for the record of their group
-	missed     bool                          // a search has found no record, which may still arrive
-	used       bool                          // this node has recorded or removed a group
+	nodes *NodeDirectory
+	watch *kernel.Watch
+
+	records      *grouprecords.Table
+	awaitsLabels bool // a template waits for the labels of a host
+	searches     int  // how many templates wait for the record of their group
+	missed       bool // a search has found no record, which may still arrive
+	used         bool // this node has recorded or removed a group
 }
 
 // WasUsed reports whether this node has recorded or removed a group.
 func (gd *GroupDirectory) WasUsed() bool { return gd.used }
 
 // Run follows the records until the node closes.
-func (gd *GroupDirectory) Run() {
-	for retry := backoff.New(kernel.RecordRetry, kernel.RecordRetryMax); ; {
-		gd.watch(retry.Reset)
-		if !retry.Wait(gd.Ctx) {
-			return
-		}
+func (gd *GroupDirectory) Run() { gd.watch.Run(gd.Ctx, gd.onUpdate) }
+
+// followByID adds or drops the topic of one group.
+func (gd *GroupDirectory) followByID(group [16]byte, follow bool) {
+	if t := topic.Record(topic.Groups, group); follow {
+		gd.watch.Need(t)
+	} else {
+		gd.watch.Drop(t)
 	}
 }
 
-// watch handles the events of one watch until it fails. It calls progress for each message.
-func (gd *GroupDirectory) watch(progress func()) {
-	var unconfirmed map[[16]byte]*mobulav1.GroupRecord // These records may have been deleted while no watch was open.
-	gd.Loop.Locked(func() { unconfirmed = maps.Clone(gd.records) })
-	ctx, cancel := context.WithCancel(gd.Ctx)
-	defer cancel()
-	stream, err := gd.Config.ControlPlane.WatchRecords(ctx, &mobulav1.WatchRecordsRequest{
-		Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS}, IncludeExisting: true,
-	})
-	for err == nil {
-		var m *mobulav1.WatchRecordsResponse
-		if m, err = stream.Recv(); err != nil || m.GetCut() {
-			return
+func (gd *GroupDirectory) onUpdate(u watch.Update) {
+	for _, e := range u.Events {
+		group, record := [16]byte(e.GetKey().GetId()), e.GetRecord().GetGroup()
+		if first := gd.records.Get(group) == nil; e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
+			gd.forget(group)
+		} else if gd.records.OnWatched(record, gd.hasDriver(record)) {
+			gd.act(record, first)
 		}
-		progress()
-		// Each one is an event of its own, so that the scheduler's effects for a reservation come before its release.
-		for _, e := range m.GetEvents() {
-			group := [16]byte(e.GetKey().GetId())
-			if delete(unconfirmed, group); e.GetType() == mobulav1.EventType_EVENT_TYPE_DELETE {
-				gd.Loop.Locked(func() { gd.forget(group) })
-			} else {
-				gd.Loop.Locked(func() { gd.learn(e.GetRecord().GetGroup()) })
-			}
-		}
-		if m.GetSynced() {
-			for _, group := range kernel.SortedIDs(unconfirmed) {
-				gd.Loop.Locked(func() { gd.forget(group) })
-			}
-			unconfirmed = nil
-		}
+		gd.Loop.ApplyEffects() // The scheduler's effects for a reservation must come before its release.
 	}
+	for _, group := range gd.records.AfterUpdate(u) {
+		gd.forget(group)
+	}
+}
+
+// hasDriver reports whether the job of a group has its driver on this node.
+func (gd *GroupDirectory) hasDriver(record *mobulav1.GroupRecord) bool {
+	jid, _ := id.FromBytes[id.Job](record.GetJobId()) // It is zero for a group of version 0.2.0.
+	j := gd.jobs.Get(jid)
+	return j != nil && j.Driver != nil && j.DriverLink == nil
 }
 
 // forget handles the deletion of a record. Only the records of removed groups are deleted.
 func (gd *GroupDirectory) forget(group [16]byte) {
-	delete(gd.records, group)
+	gd.records.Forget(group)
 	if p := gd.groups.Get(group); p != nil {
 		gd.groups.Stop(p)
 	}
 }
 
-// learn acts on a version of a record, which may be nil or out of date.
+// learn acts on a record that this node has read, which may be nil or out of date.
 func (gd *GroupDirectory) learn(record *mobulav1.GroupRecord) {
-	if record == nil || gd.Loop.Closing() {
+	if record == nil {
+		return
+	}
+	if first := gd.records.Get([16]byte(record.GetGroupId())) == nil; gd.records.OnRead(record) {
+		gd.act(record, first)
+	}
+}
+
+// act does what the latest copy of a record says. first says that there was no earlier copy.
+func (gd *GroupDirectory) act(record *mobulav1.GroupRecord, first bool) {
+	if gd.Loop.Closing() {
 		return
 	}
 	group := [16]byte(record.GetGroupId())
-	old := gd.records[group]
-	// One command may change a record twice.
-	if record.GetRevision() < old.GetRevision() || old.GetRemoved() && !record.GetRemoved() {
-		return
-	}
-	gd.records[group] = record
 	if p := gd.groups.Get(group); p != nil {
+		gd.records.Use(group)
 		gd.follow(p, record)
 	} else if gd.isSelf(record.GetManager()) || slices.ContainsFunc(record.GetHosts(), gd.isHere) {
 		gd.open(group)
 	}
-	if old == nil && (gd.searches > 0 || gd.missed) {
+	if first && (gd.searches > 0 || gd.missed) {
 		gd.endSearches(group)
 	}
 }
@@ -130,12 +129,13 @@ func (gd *GroupDirectory) learn(record *mobulav1.GroupRecord) {
 // open returns this node's state of a group, and creates it from the record if there is none. It returns nil if neither
 // exists.
 func (gd *GroupDirectory) open(group [16]byte) *kernel.Group {
-	p, record := gd.groups.Get(group), gd.records[group]
+	p, record := gd.groups.Get(group), gd.records.Get(group)
 	if p != nil || record == nil {
 		return p
 	}
 	p = groupOfRecord(record)
 	if !p.Removed {
+		gd.records.Use(group)
 		gd.groups.AddRecorded(p)
 		gd.follow(p, record)
 	}
@@ -207,7 +207,7 @@ func (gd *GroupDirectory) follow(p *kernel.Group, record *mobulav1.GroupRecord) 
 		gd.planner.onRecord(p, record)
 	case p.ManagedElsewhere:
 		gd.host(p, record)
-		gd.yielder.follow(p, record, func() { gd.learn(gd.records[p.ID]) })
+		gd.yielder.follow(p, record, func() { gd.learn(gd.records.Get(p.ID)) })
 		gd.planner.setNodes(p, readyNodes(gd.yielder.remainingHosts(p, record), len(p.Info.GetBundles())))
 		if gd.isSelf(record.GetManager()) {
 			gd.adopt(p, record)
@@ -266,6 +266,7 @@ func (gd *GroupDirectory) record(
 	p *kernel.Group, q *mobulav1.CreatePlacementGroup, done func(refused *mobulav1.ErrorValue),
 ) {
 	gd.used = true
+	gd.records.Creating(p.ID)
 	gd.jobs.RecordRemoteStart(p.Job)
 	m := &mobulav1.GroupRecord{
 		GroupId:        p.ID[:],
@@ -284,12 +285,15 @@ func (gd *GroupDirectory) record(
 	}, func(r *mobulav1.CommandResult, refused *mobulav1.ErrorValue) {
 		switch code := r.GetCode(); {
 		case refused != nil:
-			gd.groups.Discard(p)
 		case code == mobulav1.ResultCode_RESULT_CODE_ENDED: // The group or its job has ended in the meantime.
+			gd.records.NotCreated(p.ID)
 			gd.groups.Remove(p)
 		case code != mobulav1.ResultCode_RESULT_CODE_OK:
 			refused = kernel.BadRequest(r.GetMessage())
+		}
+		if refused != nil {
 			gd.groups.Discard(p)
+			gd.records.Forget(p.ID)
 		}
 		done(refused)
 	})
@@ -300,22 +304,12 @@ func (gd *GroupDirectory) RecordRemoval(group [16]byte) {
 	if gd.Loop.Closing() {
 		return
 	}
-	old := gd.records[group]
-	gd.records[group] = &mobulav1.GroupRecord{
-		GroupId:   group[:],
-		JobId:     old.GetJobId(),
-		Namespace: old.GetNamespace(),
-		Name:      old.GetName(),
-		Detached:  old.GetDetached(),
-		Request:   old.GetRequest(),
-		Removed:   true,
-		Revision:  old.GetRevision(),
-	}
+	gd.records.Removing(group)
 	gd.used = true
 	gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: group[:]}}, nil)
 }
 
-// read returns the current record with a key, or nil. It also updates the copy.
+// read returns the current record with a key, or nil. If this node uses the group, it also updates the copy.
 func (gd *GroupDirectory) read(ctx context.Context, key *mobulav1.RecordKey) (*mobulav1.GroupRecord, error) {
 	found, err := kernel.ReadRecord(ctx, gd.Shared, key)
 	gd.Loop.Locked(func() { gd.learn(found.GetGroup()) })
@@ -329,6 +323,7 @@ func groupKey(group []byte) *mobulav1.RecordKey {
 // await reads the record of a group until it exists, or until the control plane has answered for the time limit that it
 // does not. One answer is enough for a job without links, because no other node can have given it the id.
 func (gd *GroupDirectory) await(ctx context.Context, j *kernel.Job, group [16]byte, limit time.Duration) error {
+	gd.Loop.Locked(func() { gd.records.Use(group) })
 	pause := 5 * time.Millisecond
 	for waited := time.Duration(0); ; waited, pause = waited+pause, min(2*pause, time.Second) {
 		record, err := gd.read(ctx, groupKey(group[:]))
@@ -355,14 +350,21 @@ func (gd *GroupDirectory) IsGone(ctx context.Context, group []byte) (bool, error
 		return false, nil
 	}
 	// The watch may be behind, and the actor's restart must find the group.
+	if len(group) == 16 {
+		gd.Loop.Locked(func() { gd.records.Use([16]byte(group)) })
+	}
 	record, err := gd.read(ctx, groupKey(group))
 	return err == nil && (record == nil || record.GetRemoved()), err
 }
 
-// knowsDamagedGroup reports whether some group has been complete, and is pending again.
-func (gd *GroupDirectory) knowsDamagedGroup() bool {
-	for _, g := range gd.records {
-		if g.GetReason() != "" && g.GetWasComplete() {
+// mayHaveDamagedGroup reports whether some group may have been complete, and be pending again. A node follows such
+// groups once it creates groups itself. Until it has them, it knows only that there are none if no node has died.
+func (gd *GroupDirectory) mayHaveDamagedGroup() bool {
+	if known := gd.watch.Need(topic.DamagedGroups); !known || !gd.nodes.hasDied() {
+		return gd.nodes.hasDied()
+	}
+	for g := range gd.records.All() {
+		if topic.IsDamaged(g) {
 			return true
 		}
 	}
@@ -371,19 +373,10 @@ func (gd *GroupDirectory) knowsDamagedGroup() bool {
 
 // NeedDriver reports whether a job has groups that are removed when its driver exits.
 func (gd *GroupDirectory) NeedDriver(j *kernel.Job) bool {
-	for _, g := range gd.records {
+	for g := range gd.records.All() {
 		if string(g.GetJobId()) == string(j.ID[:]) && !g.GetRemoved() && !g.GetDetached() && !g.GetOutlivesDriver() {
 			return true
 		}
 	}
 	return false
-}
-
-// OnNodeRecord keeps the labels of a node while it is alive. r is nil if the record was deleted.
-func (gd *GroupDirectory) OnNodeRecord(node id.Node, r *mobulav1.NodeRecord) {
-	if r == nil || r.GetStatus() == mobulav1.NodeStatus_NODE_STATUS_DEAD {
-		delete(gd.nodeLabels, node)
-		return
-	}
-	gd.nodeLabels[node] = labelsOf(r)
 }

@@ -49,7 +49,7 @@ func (gd *GroupDirectory) HandleQuery(s *kernel.Session, q *mobulav1.Query, r *m
 func (gd *GroupDirectory) create(
 	s *kernel.Session, q *mobulav1.CreatePlacementGroup, r *mobulav1.Reply,
 ) func(context.Context) error {
-	if group := q.GetPlacementGroupId(); len(group) == 16 && gd.records[[16]byte(group)] != nil {
+	if group := q.GetPlacementGroupId(); len(group) == 16 && gd.records.Get([16]byte(group)) != nil {
 		r.Error = kernel.BadRequest("the placement group already exists")
 		return nil
 	}
@@ -69,7 +69,7 @@ func (gd *GroupDirectory) create(
 		}
 	})
 	if inCluster {
-		gd.planner.start(p, gd.knowsDamagedGroup())
+		gd.planner.start(p, gd.mayHaveDamagedGroup())
 	} else {
 		gd.groups.ReserveAll(p)
 	}
@@ -131,7 +131,10 @@ func (gd *GroupDirectory) describeOne(
 		}
 	}
 	p := gd.groups.Get(group)
-	known := p != nil || gd.records[group] != nil
+	known := p != nil || gd.records.Get(group) != nil
+	if known && p == nil {
+		gd.records.Use(group)
+	}
 	if known && !gd.recorder.Available() ||
 		p != nil && p.Job == j && isAlone(j) && p.Info.GetName() == "" && !p.Detached {
 		answer()
@@ -155,7 +158,7 @@ func (gd *GroupDirectory) describe(group [16]byte) *mobulav1.PlacementGroupInfo 
 	if p := gd.groups.Get(group); p != nil {
 		return gd.groups.Info(p)
 	}
-	if record := gd.records[group]; len(record.GetRequest()) > 0 {
+	if record := gd.records.Get(group); len(record.GetRequest()) > 0 {
 		return infoOfRecord(record)
 	}
 	return nil
@@ -180,12 +183,12 @@ func (gd *GroupDirectory) describeNamed(ctx context.Context, j *kernel.Job, name
 
 // describeAll lists the groups that are visible to a job, in the order of their ids.
 func (gd *GroupDirectory) describeAll(ctx context.Context, j *kernel.Job, r *mobulav1.Reply) error {
-	visible := make(map[[16]byte]bool)
+	visible := make(map[[16]byte]*mobulav1.GroupRecord)
 	err := gd.recorder.List(ctx, &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_GROUPS},
 		nil, func(records []*mobulav1.Record) {
 			for _, record := range records {
 				if g := record.GetGroup(); jobSees(j, g) {
-					visible[[16]byte(g.GetGroupId())] = true
+					visible[[16]byte(g.GetGroupId())] = g
 					gd.Loop.Locked(func() { gd.learn(g) })
 				}
 			}
@@ -196,11 +199,17 @@ func (gd *GroupDirectory) describeAll(ctx context.Context, j *kernel.Job, r *mob
 	gd.Loop.Locked(func() {
 		for p := range gd.groups.Values() {
 			if !p.ManagedElsewhere && p.Visible(j) { // It may have no record yet.
-				visible[p.ID] = true
+				visible[p.ID] = nil
 			}
 		}
 		for _, group := range kernel.SortedIDs(visible) {
-			if info := gd.describe(group); info != nil {
+			info := gd.describe(group)
+			if listed := visible[group]; gd.groups.Get(group) == nil &&
+				listed.GetRevision() > gd.records.Get(group).GetRevision() &&
+				info.GetState() != mobulav1.PlacementGroupInfo_STATE_REMOVED {
+				info = infoOfRecord(listed) // This node does not use the group.
+			}
+			if info != nil {
 				r.PlacementGroups = append(r.PlacementGroups, info)
 			}
 		}

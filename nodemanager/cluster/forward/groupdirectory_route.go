@@ -58,8 +58,34 @@ func (gd *GroupDirectory) search(t *kernel.Template, group [16]byte) (again bool
 // endSearches routes the templates that have waited for the first record of a group, or were refused without it.
 func (gd *GroupDirectory) endSearches(group [16]byte) {
 	for _, j := range gd.jobs.All() {
+		for _, t := range j.TemplatesWhere(func(t *kernel.Template) bool {
+			return t.Group == nil && string(t.GroupID()) == string(group[:])
+		}) {
+			gd.spillback.reroute(t)
+		}
+	}
+}
+
+// selects reports whether the selector of a template allows another node. If the node's labels are not known yet, the
+// template is routed again when they are.
+func (gd *GroupDirectory) selects(t *kernel.Template, node id.Node) (selects, known bool) {
+	if len(t.Options.GetLabelSelector()) == 0 {
+		return true, true
+	}
+	has, known := gd.nodes.labels(node)
+	gd.awaitsLabels = gd.awaitsLabels || !known
+	return known && execution.Selects(t, has), known
+}
+
+// OnNodesRead routes the templates that have waited for the labels of hosts.
+func (gd *GroupDirectory) OnNodesRead() {
+	if !gd.awaitsLabels {
+		return
+	}
+	gd.awaitsLabels = false
+	for _, j := range gd.jobs.All() {
 		for _, t := range j.SortedTemplates() {
-			if t.Group == nil && string(t.GroupID()) == string(group[:]) {
+			if t.Group != nil && len(t.Options.GetLabelSelector()) > 0 {
 				gd.spillback.reroute(t)
 			}
 		}
@@ -91,9 +117,12 @@ func (gd *GroupDirectory) ChooseNodes(
 			unplaced = true
 		case node == gd.ID:
 			here = here || execution.Selects(t, gd.Labels)
-		case execution.Selects(t, gd.nodeLabels[node]):
-			t.Routing.AddTarget(node)
-			betterElsewhere = betterElsewhere || !l.HasUnneeded(spec.Shape)
+		default:
+			selects, known := gd.selects(t, node)
+			if unplaced = unplaced || !known; selects {
+				t.Routing.AddTarget(node)
+				betterElsewhere = betterElsewhere || !l.HasUnneeded(spec.Shape)
+			}
 		}
 		fits = true
 	}

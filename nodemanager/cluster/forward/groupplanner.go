@@ -32,6 +32,15 @@ type GroupPlanner struct {
 	groups    *execution.GroupTable
 	spillback *Spillback
 	yielder   *groupYielder
+
+	unanswered map[hostRequest]bool // the requests whose time limits run
+}
+
+// hostRequest is a request to a node to reserve bundles.
+type hostRequest struct {
+	group  [16]byte
+	node   id.Node
+	ticket int
 }
 
 // Plan is the manager's state of a group.
@@ -202,16 +211,19 @@ func (gp *GroupPlanner) publish(p *kernel.Group) {
 // get none, because the plan keeps looking for other nodes meanwhile.
 func (gp *GroupPlanner) limitAnswers(p *kernel.Group, update uint64) {
 	s := PlanOf(p)
+	var requests []hostRequest
 	for _, node := range kernel.SortedIDs(s.asked) {
-		h, ticket := s.asked[node], s.Ticket(node)
-		if node == gp.ID || ticket == 0 || h.GetSince() != update || h.GetWaitNs() > 0 {
-			continue
+		h, r := s.asked[node], hostRequest{p.ID, node, s.Ticket(node)}
+		if node != gp.ID && r.ticket != 0 && h.GetSince() == update && h.GetWaitNs() == 0 {
+			requests, gp.unanswered[r] = append(requests, r), true
 		}
-		time.AfterFunc(time.Duration(s.AnswerNs()), func() {
+	}
+	for _, r := range requests {
+		time.AfterFunc(time.Duration(s.AnswerNs(len(gp.unanswered))), func() {
 			gp.Loop.Locked(func() {
-				if !p.Removed && !gp.Loop.Closing() && s.Ticket(node) == ticket {
-					s.reason = fmt.Sprintf("node %v has not reserved its bundles in time", node)
-					gp.apply(p, s.Unanswered(node, ticket, gp.Loop.Now()), nil)
+				if delete(gp.unanswered, r); !p.Removed && !gp.Loop.Closing() && s.Ticket(r.node) == r.ticket {
+					s.reason = fmt.Sprintf("node %v has not reserved its bundles in time", r.node)
+					gp.apply(p, s.Unanswered(r.node, r.ticket, gp.Loop.Now()), nil)
 				}
 			})
 		})
@@ -347,6 +359,7 @@ func (gp *GroupPlanner) OnAnswer(m *mobulav1.GroupAnswer) {
 // onReserved notes that a node has reserved its bundles, or has refused to.
 func (gp *GroupPlanner) onReserved(p *kernel.Group, node id.Node, refusal string) {
 	s := PlanOf(p)
+	delete(gp.unanswered, hostRequest{p.ID, node, s.Ticket(node)})
 	if refusal != "" && s.Ticket(node) != 0 {
 		s.reason = fmt.Sprintf("node %v could not reserve its bundles: %v", node, refusal)
 	}
@@ -388,10 +401,8 @@ func (gp *GroupPlanner) setNodes(p *kernel.Group, nodes []id.Node) {
 // reroute decides again where the work of a group runs.
 func (gp *GroupPlanner) reroute(p *kernel.Group) {
 	for _, j := range gp.jobs.All() {
-		for _, t := range j.SortedTemplates() {
-			if t.Group == p {
-				gp.spillback.reroute(t)
-			}
+		for _, t := range j.TemplatesWhere(func(t *kernel.Template) bool { return t.Group == p }) {
+			gp.spillback.reroute(t)
 		}
 	}
 }

@@ -10,15 +10,17 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
+	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
 // roomFinder tells Spillback which peers have room for the tasks of a template. Where it does not know, it asks the
 // peer for a capacity report. It never assigns a task, and its state is in the links and the templates.
 type roomFinder struct {
 	*kernel.Shared
-	peers  *peers.Links
-	remote *remoteobjects.Table
-	nodes  *NodeKinds
+	recorder *recorder.Recorder
+	peers    *peers.Links
+	remote   *remoteobjects.Table
+	nodes    *NodeDirectory
 }
 
 // capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it
@@ -54,7 +56,7 @@ func (rf *roomFinder) roomAt(l *kernel.Link, t *kernel.Template) scheduler.Room 
 		}
 	}
 	free := rf.capacityAt(l, t)
-	if free > 0 && rf.nodes.isAccelerated(l.Node) {
+	if free > 0 && forwardingOf(l).accelerated {
 		plain, unknown := rf.plainPeer(t, 0)
 		if plain != nil || unknown && searchOf(t).preference.isNew(rf.Loop.Now()) {
 			return scheduler.Room{}
@@ -91,7 +93,7 @@ func (rf *roomFinder) preferredPeer(t *kernel.Task, since int64) (l *kernel.Link
 			return nil, true
 		}
 	}
-	if !rf.nodes.isAccelerated(rf.ID) || tmpl.Class.Queued() > 0 || hasLargeLocalArgs(t) {
+	if !rf.nodes.accelerated || tmpl.Class.Queued() > 0 || hasLargeLocalArgs(t) {
 		return nil, false
 	}
 	return rf.plainPeer(tmpl, since)
@@ -100,9 +102,9 @@ func (rf *roomFinder) preferredPeer(t *kernel.Task, since int64) (l *kernel.Link
 // plainPeer is preferredPeer for the plain nodes. If none has room, it connects to further ones.
 func (rf *roomFinder) plainPeer(t *kernel.Template, since int64) (_ *kernel.Link, unknown bool) {
 	p := &searchOf(t).preference
-	plain := p.plainNodes(t, rf.nodes, rf.Shared)
-	if len(plain) == 0 {
-		return nil, false
+	plain, known := p.plainNodes(t, rf.nodes, rf.Shared)
+	if !known || len(plain) == 0 {
+		return nil, !known && rf.recorder.Available()
 	}
 	for _, l := range t.Job.Links {
 		if _, ok := plain[l.Node]; !ok {
@@ -130,7 +132,7 @@ func (rf *roomFinder) hasIdlePeer(t *kernel.Template, busy *kernel.Link) bool {
 // idlePeer returns a suitable peer that would start a task of a template at once, or nil. It asks the peers that would
 // not for new reports, because a peer does not report that other work has left it.
 func (rf *roomFinder) idlePeer(t *kernel.Template, suitable func(*kernel.Link) bool) *kernel.Link {
-	for _, l := range t.Job.Links {
+	for _, l := range usableLinks(t) {
 		if !suitable(l) {
 			continue
 		}

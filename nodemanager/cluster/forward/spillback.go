@@ -2,6 +2,7 @@ package forward
 
 import (
 	"cmp"
+	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
@@ -43,7 +44,7 @@ type Spillback struct {
 	peers        *peers.Links
 	remote       *remoteobjects.Table
 	remoteActors *RemoteActors
-	nodes        *NodeKinds
+	nodes        *NodeDirectory
 	rooms        *roomFinder
 	decliner     *decliner
 	silence      *silenceChecker
@@ -86,13 +87,26 @@ func (sb *Spillback) ForwardByStrategy(t *kernel.Task) bool {
 		t.Missing() == 0 && sb.ForwardByPreference(t)
 }
 
-// ForwardAllExcess calls ForwardExcess for every template of a job that has queued tasks.
-func (sb *Spillback) ForwardAllExcess(j *kernel.Job) {
-	for _, t := range j.SortedTemplates() {
-		if t.Class != nil && t.Class.Queued() > 0 {
-			sb.ForwardExcess(t.Class)
-		}
+// OnLinkOpened calls ForwardExcess for the templates whose queued tasks may use a new link.
+func (sb *Spillback) OnLinkOpened(l *kernel.Link) {
+	for _, t := range l.Job.TemplatesWhere(func(t *kernel.Template) bool {
+		return t.Class != nil && t.Class.Queued() > 0 &&
+			(len(t.Routing.Targets) == 0 || slices.Contains(t.Routing.Targets, l.Node))
+	}) {
+		sb.ForwardExcess(t.Class)
 	}
+}
+
+// usableLinks returns the links to the peers on which the tasks of a template may run. The caller must not change the
+// slice.
+func usableLinks(t *kernel.Template) (links []*kernel.Link) {
+	if len(t.Routing.Targets) == 0 {
+		return t.Job.Links
+	}
+	for _, node := range t.Routing.Targets {
+		links = append(links, t.Job.LinksTo(node)...)
+	}
+	return links
 }
 
 // templateOf returns the template whose tasks are queued in a class. It returns nil if the job has ended, or the
@@ -118,7 +132,7 @@ func (sb *Spillback) ForwardExcess(c *scheduler.Class) {
 	left, idle := sb.Sched.Backlog(c, sb.Loop.Now()), 0
 	var links []*kernel.Link
 	var rooms []scheduler.Room
-	for _, l := range t.Job.Links {
+	for _, l := range usableLinks(t) {
 		if idle >= left {
 			break
 		}

@@ -169,6 +169,7 @@ func (sb *Spillback) OnCapacityReport(s *kernel.Session, m *mobulav1.Vacancy) er
 		if number != m.GetTemplate() || p == nil {
 			continue
 		}
+		fw.notePeerKind(m.GetHasAccelerators())
 		p.onReport(m, sb.Loop.Now())
 		if p.noteOffer(m, t.Job, sb.Loop.Now()); runsAtMostOnce(t) {
 			p.limitToStarts()
@@ -220,8 +221,9 @@ func (sb *Spillback) ReportCapacity(s *kernel.Session, t *kernel.Template, asked
 	}
 	if total, concurrent := o.capacityFor(t, sb.Sched, sb.Loop.Now()); asked || total != o.reported ||
 		concurrent != o.concurrent {
-		sb.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY,
-			withStandby(t, o.report(total, concurrent), sb.Sched, sb.Loop.Now()))
+		m := withStandby(t, o.report(total, concurrent), sb.Sched, sb.Loop.Now())
+		m.HasAccelerators = sb.nodes.accelerated
+		sb.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)
 	}
 }
 

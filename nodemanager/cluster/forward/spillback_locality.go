@@ -18,7 +18,7 @@ const localityMinBytes = 1 << 20
 // (spillback_preference.go). It reports whether it did either. The task's arguments must be ready, or its last argument
 // must have just been resolved.
 func (sb *Spillback) ForwardByPreference(t *kernel.Task) bool {
-	possible := t.Args > 0 && sb.remote.Count() > 0 || sb.nodes.isMixed()
+	possible := t.Args > 0 && sb.remote.Count() > 0 || sb.nodes.mayPreferPlain()
 	return possible && sb.forwardOrDefer(t)
 }
 

@@ -37,7 +37,7 @@ const (
 // preference is a template's state of its preferred peers.
 type preference struct {
 	plain       map[id.Node]string // the addresses of the other plain nodes that could run its tasks
-	version     int                // that of NodeKinds when plain was computed
+	version     int                // that of NodeDirectory when plain was computed
 	firstUse    int64              // when its first task preferred a plain node, or 0
 	nextConnect int64              // the earliest time at which it connects to further plain nodes
 
@@ -46,24 +46,30 @@ type preference struct {
 	nextDefer int64          // no task is deferred before this time
 }
 
-// plainNodes returns the plain nodes that the tasks of a template prefer to nodes with accelerators.
-func (p *preference) plainNodes(t *kernel.Template, k *NodeKinds, sh *kernel.Shared) map[id.Node]string {
-	if p.version == k.currentVersion() {
-		return p.plain
+// plainNodes returns the plain nodes that the tasks of a template prefer to nodes with accelerators. They are
+// not known until the first such template of this node has had them read.
+func (p *preference) plainNodes(
+	t *kernel.Template, k *NodeDirectory, sh *kernel.Shared,
+) (plain map[id.Node]string, known bool) {
+	if p.plain != nil && p.version == k.currentVersion() {
+		return p.plain, true
 	}
-	p.version, p.plain = k.currentVersion(), nil
 	shape, strategy := t.Class.Spec().Shape, t.Options.GetSchedulingStrategy()
 	if shape.Need(resource.CPU) == 0 || strategy.GetSpread() || strategy.GetNodeAffinity() != nil ||
 		strategy.GetNodeLabels() != nil || t.GroupID() != nil {
-		return nil
+		return nil, true
 	}
-	p.plain = make(map[id.Node]string)
-	for node, r := range k.plainRecords() {
+	records, known := k.plainRecords()
+	if !known {
+		return nil, false
+	}
+	p.version, p.plain = k.currentVersion(), make(map[id.Node]string)
+	for node, r := range records {
 		if node != sh.ID && hasResources(r, shape, sh.Resources) && execution.Selects(t, labelsOf(r)) {
 			p.plain[node] = r.GetAddress()
 		}
 	}
-	return p.plain
+	return p.plain, true
 }
 
 // nodesToConnect returns the next plain nodes to which a job should connect. The order begins at this node, so that

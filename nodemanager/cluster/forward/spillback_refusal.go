@@ -117,8 +117,8 @@ func (x *refusalExpiry) stop() {
 
 // refusalOf returns why a peer has refused a template or its whole job, or nil if it has not.
 func refusalOf(t *kernel.Template, node id.Node) *mobulav1.ErrorValue {
-	for _, l := range t.Job.Links {
-		if p := forwardingOf(l).capacity[t]; l.Node == node && p != nil {
+	for _, l := range t.Job.LinksTo(node) {
+		if p := forwardingOf(l).capacity[t]; p != nil {
 			return p.refusal
 		}
 	}

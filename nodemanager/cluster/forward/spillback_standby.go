@@ -65,7 +65,7 @@ func assignStandby(t *kernel.Template, backlog int, sched *scheduler.Scheduler, 
 	}
 	var links []*kernel.Link
 	var nodes []standby.Node
-	for _, l := range t.Job.Links {
+	for _, l := range usableLinks(t) {
 		if peer := standbyFor(l, t, now); peer.Room > 0 {
 			links, nodes = append(links, l), append(nodes, peer)
 		}
@@ -80,5 +80,5 @@ func assignStandby(t *kernel.Template, backlog int, sched *scheduler.Scheduler, 
 func hasEarlierTurn(t *kernel.Template, busy *kernel.Link, sched *scheduler.Scheduler, now int64) bool {
 	wait := forwardingOf(busy).capacity[t].offer.WaitNs
 	return wait > 0 && (t.Class.Queued() == 0 && standbyHere(t, sched, now).Beats(wait) ||
-		slices.ContainsFunc(t.Job.Links, func(l *kernel.Link) bool { return standbyFor(l, t, now).Beats(wait) }))
+		slices.ContainsFunc(usableLinks(t), func(l *kernel.Link) bool { return standbyFor(l, t, now).Beats(wait) }))
 }

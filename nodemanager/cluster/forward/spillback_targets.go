@@ -161,6 +161,7 @@ func (sb *Spillback) targetGone(j *kernel.Job, gone *kernel.NoNodeError, asked i
 		}
 		sb.peers.EndBackOff(j, gone.Node) // The next task need not wait for its own answer.
 		if searchOf(t).outage.end(); affinity.GetSoft() {
+			sb.nodes.follow(gone.Node) // It may not have joined yet, and a first epoch is not among the deaths.
 			sb.runAnywhere(t)
 		} else {
 			sb.failQueued(t, gone.Refusal(t), asked)
@@ -200,10 +201,8 @@ func (sb *Spillback) preferAgain(t *kernel.Template) {
 // OnNodeAlive sends the tasks that have a soft affinity for a node to that node again.
 func (sb *Spillback) OnNodeAlive(node id.Node) {
 	for _, j := range sb.jobs.All() {
-		for _, t := range j.SortedTemplates() {
-			if affinityTo(t, node) != nil {
-				sb.preferAgain(t)
-			}
+		for _, t := range j.TemplatesWhere(func(t *kernel.Template) bool { return affinityTo(t, node) != nil }) {
+			sb.preferAgain(t)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/topic"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/distribution"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
@@ -10,6 +11,8 @@ import (
 
 // Components are the components of this package.
 type Components struct {
+	// Nodes is the watch of the table of nodes. It always has the deaths and the servers.
+	Nodes        *kernel.Watch
 	Follower     *JobFollower
 	Links        *Links
 	Prober       *Prober
@@ -23,9 +26,9 @@ type Components struct {
 // New creates the components. onOpened is called whenever this node has opened a link for a job.
 func New(
 	k *kernel.Components, o *objects.Components, x *execution.Components, files *distribution.FileReader,
-	onOpened func(*kernel.Job),
+	onOpened func(*kernel.Link),
 ) *Components {
-	c := new(Components)
+	c := &Components{Nodes: kernel.NewWatch(k.Shared, topic.Nodes, topic.Deaths, topic.Servers)}
 	c.Follower = &JobFollower{Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs}
 	c.Links = &Links{
 		Shared: k.Shared, storage: o.Storage, jobs: k.Jobs, follower: c.Follower, sessions: x.Sessions,

@@ -68,6 +68,11 @@ func (ds *DeathSettler) OnNodeRecords(changed map[id.Node]*mobulav1.NodeRecord, 
 	}
 }
 
+// Knows reports whether this node knows of all deaths in the record of a node.
+func (ds *DeathSettler) Knows(node id.Node, r *mobulav1.NodeRecord) bool {
+	return ds.records[node] == deaths.Of(r)
+}
+
 // Begin counts a renewal of a hold that was on a link.
 func (ds *DeathSettler) Begin(l *kernel.Link) {
 	if ds.unfinished[l] == nil {

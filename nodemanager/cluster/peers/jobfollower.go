@@ -6,7 +6,9 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/internal/topic"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
+	"github.com/mobula-dev/mobula/nodemanager/pure/watch"
 	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
@@ -23,7 +25,7 @@ const jobReadsMax = 256
 //   - Only linearizable reads decide, one after the other. The watch merely says which records to read again.
 //   - A read begins after this node's earlier commands have been committed.
 //
-// watch and read run without the lock.
+// read and fetch run without the lock.
 type JobFollower struct {
 	*kernel.Shared
 	recorder *recorder.Recorder
@@ -32,6 +34,7 @@ type JobFollower struct {
 	followed  map[id.Job]*kernel.Job
 	unread    map[id.Job]*kernel.Job // the followed jobs whose records may have changed
 	reading   bool
+	watch     *kernel.Watch
 	stopWatch context.CancelFunc
 }
 
@@ -64,9 +67,12 @@ func (jf *JobFollower) Follow(j *kernel.Job) {
 	if len(jf.followed) == 0 {
 		ctx, cancel := context.WithCancel(jf.Ctx)
 		jf.followed, jf.unread, jf.stopWatch = make(map[id.Job]*kernel.Job), make(map[id.Job]*kernel.Job), cancel
-		jf.Loop.GoBackground(func() { jf.watch(ctx) })
+		w := kernel.NewWatch(jf.Shared, topic.Jobs)
+		jf.watch = w
+		jf.Loop.GoBackground(func() { w.Run(ctx, jf.onUpdate) })
 	}
 	jf.followed[j.ID] = j
+	jf.watch.Need(topic.Record(topic.Jobs, j.ID))
 	jf.jobs.RecordRemoteStart(j) // A missing record then means that the job is over.
 	jf.markUnread(j.ID)
 }
@@ -83,6 +89,7 @@ func (jf *JobFollower) OnJobEnded(j *kernel.Job) {
 		return
 	}
 	delete(jf.unread, j.ID)
+	jf.watch.Drop(topic.Record(topic.Jobs, j.ID))
 	if delete(jf.followed, j.ID); len(jf.followed) == 0 {
 		jf.stopWatch()
 	}
@@ -99,36 +106,12 @@ func (jf *JobFollower) markUnread(jid id.Job) {
 	}
 }
 
-// watch marks the jobs whose records change, until ctx ends. One stream serves all jobs, because a server allows only a
-// few for each node.
-func (jf *JobFollower) watch(ctx context.Context) {
-	for retry := backoff.New(kernel.RecordRetry, kernel.RecordRetryMax); ; {
-		attempt, cancel := context.WithCancel(ctx)
-		stream, err := jf.Config.ControlPlane.WatchRecords(attempt,
-			&mobulav1.WatchRecordsRequest{Prefix: &mobulav1.RecordKey{Table: mobulav1.Table_TABLE_JOBS}})
-		for err == nil {
-			var m *mobulav1.WatchRecordsResponse
-			if m, err = stream.Recv(); err != nil || m.GetCut() {
-				break
-			}
-			retry.Reset()
-			jf.Loop.Locked(func() { jf.onChanges(m) })
-		}
-		cancel()
-		if !retry.Wait(ctx) {
-			return
-		}
+// onUpdate marks the jobs whose records have changed, or may have changed before their topics were read.
+func (jf *JobFollower) onUpdate(u watch.Update) {
+	for _, t := range u.Read {
+		jf.markUnread(t.ID)
 	}
-}
-
-// onChanges handles a message of the watch.
-func (jf *JobFollower) onChanges(m *mobulav1.WatchRecordsResponse) {
-	if m.GetSynced() { // Any record may have changed before the watch began.
-		for jid := range jf.followed {
-			jf.markUnread(jid)
-		}
-	}
-	for _, e := range m.GetEvents() {
+	for _, e := range u.Events {
 		if jid, err := id.FromBytes[id.Job](e.GetKey().GetId()); err == nil {
 			jf.markUnread(jid)
 		}

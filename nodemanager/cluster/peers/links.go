@@ -32,7 +32,7 @@ type Links struct {
 	follower *JobFollower
 
 	sessions *execution.SessionServer
-	onOpened func(*kernel.Job) // is told that a job has a new link, which this node has opened
+	onOpened func(*kernel.Link) // is told that a job has a new link, which this node has opened
 
 	unavailable map[id.Node]string     // the peers that cannot be reached or refuse links, with the reason
 	channels    *channel.Pool          // has its own lock
@@ -248,7 +248,7 @@ func (ls *Links) dial(l *kernel.Link, hello *mobulav1.Hello) (*kernel.Session, e
 	ls.follower.onLinkOpened(l)
 	ls.noteReachability(l, nil)
 	avoidedBy(l.Job).noteRefusal(l.Node, nil)
-	ls.onOpened(l.Job)
+	ls.onOpened(l)
 	ls.Loop.FlushEvent()
 	return s, nil
 }

@@ -15,6 +15,7 @@ const nodeBackoff = time.Second
 
 // avoidedNodes are the peers that a job does not try to use for now.
 type avoidedNodes struct {
+	nextSweep        int64                            // when the expired entries of unavailableUntil are next deleted
 	unavailableUntil map[id.Node]int64                // the unreachable nodes, and until when they are avoided
 	refusedJob       map[id.Node]*mobulav1.ErrorValue // the nodes that cannot store the job's program, and why
 }
@@ -28,7 +29,10 @@ func (ls *Links) BackOff(j *kernel.Job, node id.Node) {
 	if avoided.unavailableUntil == nil {
 		avoided.unavailableUntil = make(map[id.Node]int64)
 	}
-	maps.DeleteFunc(avoided.unavailableUntil, func(_ id.Node, until int64) bool { return until < ls.Loop.Now() })
+	if now := ls.Loop.Now(); now >= avoided.nextSweep {
+		maps.DeleteFunc(avoided.unavailableUntil, func(_ id.Node, until int64) bool { return until < now })
+		avoided.nextSweep = now + int64(nodeBackoff)
+	}
 	avoided.unavailableUntil[node] = ls.Loop.Now() + int64(nodeBackoff)
 }
 

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/forward"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
@@ -33,7 +32,7 @@ type Components struct {
 	Replace         *ReplaceSteps
 }
 
-// New creates the components. onNodeRecord gets each change of the table of nodes; the record is nil after a deletion.
+// New creates the components. onNodes gets each update of the watch of nodes.
 func New(
 	k *kernel.Components,
 	o *objects.Components,
@@ -42,7 +41,7 @@ func New(
 	p *peers.Components,
 	r *remoteobjects.Components,
 	f *forward.Components,
-	onNodeRecord func(id.Node, *mobulav1.NodeRecord),
+	onNodes func(NodeUpdate),
 ) *Components {
 	c := new(Components)
 	c.Hosts = &HostFinder{
@@ -95,8 +94,8 @@ func New(
 	}
 	f.Locator.Connect(c.Restorer)
 	c.Watcher = &NodeWatcher{
-		Shared: k.Shared, jobs: k.Jobs, peers: p.Links, groups: f.GroupDirectory, settler: p.Settler,
-		renewer: c.Renewer, handover: c.Handover, nodes: f.Nodes, onRecord: onNodeRecord, files: c.RestorableFiles,
+		Shared: k.Shared, jobs: k.Jobs, peers: p.Links, watch: p.Nodes, settler: p.Settler,
+		renewer: c.Renewer, handover: c.Handover, nodes: f.Nodes, onUpdate: onNodes, files: c.RestorableFiles,
 		specs: &specOwners{
 			Shared: k.Shared, recorder: k.Recorder, actors: x.Actors, peers: p.Links, remote: r.Table,
 			lineage: r.Lineage,

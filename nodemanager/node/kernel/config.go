@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/internal/logdir"
 	"github.com/mobula-dev/mobula/internal/machine"
 	"github.com/mobula-dev/mobula/internal/telemetry"
+	"github.com/mobula-dev/mobula/internal/topic"
 	"github.com/mobula-dev/mobula/nodemanager/pure/activity"
 	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
@@ -205,9 +206,9 @@ const (
 	// RayNodeIDLabel is Ray's name for NodeIDLabel.
 	RayNodeIDLabel = "ray.io/node-id"
 	// RoleLabel is a label of every node of a cluster. Its value is ServerRole if the node runs the control plane.
-	RoleLabel = "mobula.dev/role"
+	RoleLabel = topic.RoleLabel
 	// ServerRole is the value of that label on a server.
-	ServerRole = "head"
+	ServerRole = topic.ServerRole
 )
 
 // IsServer reports whether the node is in a cluster, and runs its control plane.

@@ -3,7 +3,6 @@ package kernel
 import (
 	"cmp"
 	"crypto/rand"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -71,9 +70,18 @@ func (j *Job) Transient() bool { return strings.HasPrefix(j.Namespace, keyspace.
 
 // SortedTemplates returns the templates of a job in the order of their registration.
 func (j *Job) SortedTemplates() []*Template {
-	return slices.SortedFunc(maps.Values(j.Templates.ByKey), func(a, b *Template) int {
-		return cmp.Compare(a.Number, b.Number)
-	})
+	return j.TemplatesWhere(func(*Template) bool { return true })
+}
+
+// TemplatesWhere returns those of the job's templates that satisfy a condition, in the order of their numbers.
+func (j *Job) TemplatesWhere(wanted func(*Template) bool) (found []*Template) {
+	for _, t := range j.Templates.ByKey {
+		if wanted(t) {
+			found = append(found, t)
+		}
+	}
+	slices.SortFunc(found, func(a, b *Template) int { return cmp.Compare(a.Number, b.Number) })
+	return found
 }
 
 // AttachDriver gives a new job its driver on this node, and the driver's executable if it has sent one.

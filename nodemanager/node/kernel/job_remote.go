@@ -8,11 +8,12 @@ import (
 
 // JobPeers says how a job is connected to the other nodes that take part in it.
 type JobPeers struct {
-	DriverLink *Link      // leads to the driver's node, possibly through other nodes; nil on the driver's node
-	DriverNode DriverNode // the driver's node, if that is another node
-	Links      []*Link    // the links to all nodes that take part in the job
-	Reconnects bool       // the driver reconnects, so the job may open links to draining nodes
-	OnlyCalls  bool       // the job has come to this node only to call actors
+	DriverLink  *Link               // leads to the driver's node, possibly through other nodes; nil on the driver's node
+	DriverNode  DriverNode          // the driver's node, if that is another node
+	Links       []*Link             // the links to all nodes that take part in the job
+	linksByNode map[id.Node][]*Link // the same links
+	Reconnects  bool                // the driver reconnects, so the job may open links to draining nodes
+	OnlyCalls   bool                // the job has come to this node only to call actors
 }
 
 // DriverNode is the node of a job's driver. The zero value means that the job has no such node any more, or has never
@@ -80,15 +81,30 @@ func (j *Job) ExpectWorkOver(l *Link) {
 func (j *Job) IsNodeJob() bool { return j.NodeLinks }
 
 // AddLink adds a link to the job.
-func (j *Job) AddLink(l *Link) { j.Links = append(j.Links, l) }
+func (j *Job) AddLink(l *Link) {
+	if j.linksByNode == nil {
+		j.linksByNode = make(map[id.Node][]*Link)
+	}
+	j.Links, j.linksByNode[l.Node] = append(j.Links, l), append(j.linksByNode[l.Node], l)
+}
 
 // Unlink removes a link from the job.
-func (j *Job) Unlink(l *Link) { j.Links = Without(j.Links, l) }
+func (j *Job) Unlink(l *Link) {
+	j.Links = Without(j.Links, l)
+	if rest := Without(j.linksByNode[l.Node], l); len(rest) > 0 {
+		j.linksByNode[l.Node] = rest
+	} else {
+		delete(j.linksByNode, l.Node)
+	}
+}
+
+// LinksTo returns the job's links to a node, the oldest first. The caller must not change the slice.
+func (j *Job) LinksTo(node id.Node) []*Link { return j.linksByNode[node] }
 
 // LinkTo returns the job's link to a node, or nil. It prefers an open link.
 func (j *Job) LinkTo(node id.Node) (found *Link) {
-	for _, l := range j.Links {
-		if l.Node == node && (found == nil || found.Session == nil) {
+	for _, l := range j.LinksTo(node) {
+		if found == nil || found.Session == nil {
 			found = l
 		}
 	}

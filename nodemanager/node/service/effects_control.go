@@ -1,44 +1,22 @@
 package service
 
 import (
+	"context"
 	"errors"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
+	"google.golang.org/grpc"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 )
 
-// runControlEffects applies the effects that the control plane has for this node, until the node closes.
+// runControlEffects applies and acknowledges the effects that the control plane has for this node, until the node
+// closes.
 func (rt *router) runControlEffects() {
-	retry := backoff.New(kernel.RecordRetry, kernel.RecordRetryMax)
-	for rt.Ctx.Err() == nil {
-		err := rt.watchControlEffects(retry.Reset)
-		if rt.Ctx.Err() != nil {
-			return
-		}
-		if status.Code(err) != codes.FailedPrecondition { // That code means that the node is not registered yet.
-			rt.Log.Debug("stream of effects ended; opening it again", "error", err)
-		}
-		retry.Wait(rt.Ctx)
+	open := func(ctx context.Context, _ error) (grpc.ServerStreamingClient[mobulav1.WatchEffectsResponse], error) {
+		return rt.Config.ControlPlane.WatchEffects(ctx, &mobulav1.WatchEffectsRequest{Node: rt.NodeRef()})
 	}
-}
-
-// watchControlEffects applies and acknowledges the effects of one stream, until the stream fails. It calls progress
-// after each message.
-func (rt *router) watchControlEffects(progress func()) error {
-	stream, err := rt.Config.ControlPlane.WatchEffects(rt.Ctx, &mobulav1.WatchEffectsRequest{Node: rt.NodeRef()})
-	if err != nil {
-		return err
-	}
-	for {
-		m, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		progress()
+	kernel.FollowStream(rt.Ctx, rt.Shared, open, func(m *mobulav1.WatchEffectsResponse) {
 		rt.Loop.Locked(func() {
 			last := uint64(0)
 			for _, e := range m.GetEffects() {
@@ -49,7 +27,7 @@ func (rt *router) watchControlEffects(progress func()) error {
 				Kind: &mobulav1.Command_AckEffects{AckEffects: &mobulav1.AckEffects{Node: rt.NodeRef(), Through: last}},
 			}, nil)
 		})
-	}
+	})
 }
 
 // controlEffect routes one effect of the control plane. The same effect may arrive more than once.

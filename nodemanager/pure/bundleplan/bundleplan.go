@@ -31,6 +31,8 @@ const (
 	// firstAnswerNs is how long the nodes of an attempt may take to answer at first. It doubles whenever one has not,
 	// up to answerMaxNs, so that slow nodes succeed too.
 	firstAnswerNs, answerMaxNs = 1000 * millisecond, 32_000 * millisecond
+	// queuedAnswerNs is what each other answer that the manager awaits adds to that time.
+	queuedAnswerNs = 5 * millisecond
 	// firstWaitNs is the limit of the first wait.
 	firstWaitNs = 60_000 * millisecond // limits.md: reservation
 	// yieldAfterNs is how long damaged groups block each other before the first one yields. Each further one waits
@@ -143,8 +145,12 @@ func (p *Plan) Ranked(rank int, now int64) {
 // Yields reports whether the hosts must give up the bundles in which they have no work.
 func (p *Plan) Yields() bool { return p.yields }
 
-// AnswerNs returns how long a node may take to answer a request that does not wait for running tasks.
-func (p *Plan) AnswerNs() int64 { return p.answerNs }
+// AnswerNs returns how long a node may take to answer a request that does not wait for running tasks. The manager
+// waits for that many answers in all, including this one. They queue on their way, so a limit that ignored their number
+// would have a burst of requests repeated, which would make the queue even longer.
+func (p *Plan) AnswerNs(awaited int) int64 {
+	return p.answerNs + int64(max(0, awaited-1))*queuedAnswerNs
+}
 
 // Ready reports whether work may run in a bundle.
 func (p *Plan) Ready(bundle int) bool { return p.ready[bundle] }

@@ -11,7 +11,7 @@ func TestANodeThatDoesNotAnswerIsAvoidedAndTheNextGetsLonger(t *testing.T) {
 	t.Parallel()
 	node := id.Node{1}
 	p, _ := NewAt(node, 1)
-	first := p.AnswerNs()
+	first := p.AnswerNs(1)
 	if effects := p.Unanswered(node, p.Ticket(node)+1, 0); effects != nil {
 		t.Errorf("the limit of another request has the effects %v", effects)
 	}
@@ -19,8 +19,8 @@ func TestANodeThatDoesNotAnswerIsAvoidedAndTheNextGetsLonger(t *testing.T) {
 	if len(effects) != 2 || effects[0].Kind != Release || effects[1].Kind != Ask {
 		t.Errorf("the effects are %v", effects)
 	}
-	if avoid := p.Question(0).Avoid; !slices.Equal(avoid, []id.Node{node}) || p.AnswerNs() != 2*first {
-		t.Errorf("the plan avoids %v, and allows %d ns", avoid, p.AnswerNs())
+	if avoid := p.Question(0).Avoid; !slices.Equal(avoid, []id.Node{node}) || p.AnswerNs(1) != 2*first {
+		t.Errorf("the plan avoids %v, and allows %d ns", avoid, p.AnswerNs(1))
 	}
 }
 
@@ -36,5 +36,13 @@ func TestOnlyAGroupThatWasCompleteIsDamaged(t *testing.T) {
 	}
 	if p.Lost([]uint32{0}); !p.Damaged() {
 		t.Error("a group without its bundle is not damaged")
+	}
+}
+
+func TestTheTimeForAnAnswerGrowsWithTheAnswersThatAreAwaited(t *testing.T) {
+	t.Parallel()
+	p, _ := New(1)
+	if alone, inBurst := p.AnswerNs(1), p.AnswerNs(4001); alone != 1000*millisecond || inBurst != 21_000*millisecond {
+		t.Errorf("the plan allows %d ns for one answer, and %d ns in a burst", alone, inBurst)
 	}
 }
