@@ -58,6 +58,8 @@ type node struct {
 	leaseEnded time.Duration
 	// toldDead says when the control plane has told this node that an epoch is dead.
 	toldDead map[*node]time.Duration
+	// toldGroups has the latest record of each group that a watch has delivered.
+	toldGroups map[string]*mobulav1.GroupRecord
 	// commands has the encoded commands that the control plane has got from this node.
 	commands map[string]bool
 }
@@ -91,7 +93,7 @@ func startNode(m *machine) *node {
 		machine:  m,
 		started:  w.clock.Now(),
 		ref:      &mobulav1.NodeRef{NodeId: self[:], Epoch: 1},
-		toldDead: make(map[*node]time.Duration),
+		toldDead: make(map[*node]time.Duration), toldGroups: make(map[string]*mobulav1.GroupRecord),
 		commands: make(map[string]bool),
 	}
 	if m.node != nil {

@@ -227,7 +227,7 @@ func (c clientStream) RecvMsg(m any) error {
 	s.arrived = s.arrived[1:]
 	err := asMessage(m).UnmarshalVT(next)
 	if changes, ok := m.(*mobulav1.WatchRecordsResponse); ok {
-		s.client.servers.history.noteDeaths(s.client.node, changes)
+		s.client.servers.history.noteWatched(s.client.node, changes)
 	}
 	return err
 }

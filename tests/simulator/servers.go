@@ -41,7 +41,7 @@ type servers struct {
 }
 
 func newServers(clock *network.Scheduler, h *history, wr *wiring) *servers {
-	s := &servers{Memory: shardcore.NewMemory(0), clock: clock, history: h, wiring: wr, term: 1}
+	s := &servers{Memory: shardcore.NewMemory(historyBytes(clock)), clock: clock, history: h, wiring: wr, term: 1}
 	s.members = members.Open(s, lease.Shortest+lease.Margin, slog.New(logHandler{h.trace, "servers"}))
 	mobulav1.RegisterControlPlaneServiceServer(s, cpservice.New(cpservice.Alone(s), s.members, 0))
 	return s

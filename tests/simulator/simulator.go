@@ -172,7 +172,7 @@ func (w *world) play() {
 func (w *world) checkRest() {
 	w.checkAtRest(patience, w.hangs)
 	w.checkAtRest(cleanUpTime, w.survivors, w.orphans, w.stoppedWork, w.staleRecords, w.recordedKills, w.groupRecords,
-		w.objectRecords, w.budgetWarnings, w.deletedStates, w.silentAttempts)
+		w.objectRecords, w.budgetWarnings, w.deletedStates, w.silentAttempts, w.watchedRecords)
 	w.checkAtRest(releaseTime, w.garbage)
 }
 

@@ -40,6 +40,7 @@ const (
 	garbageInRecords   Symptom = "7: an object that nothing needs has a record"
 	wrongRecord        Symptom = "8: an actor's record does not name the node that runs it"
 	wrongGroupRecord   Symptom = "8: a placement group's record does not say where its bundles are"
+	missedRecord       Symptom = "8: a node misses a record that it needs"
 	groupIsRemoved     Symptom = "8: a placement group is removed without a reason"
 	groupBeforeRecord  Symptom = "8: a placement group is created before its record is committed"
 	wrongGroupState    Symptom = "8: a query contradicts a placement group's record"

@@ -65,6 +65,18 @@ var reverts = []revert{
 		"a spread task is not sent to a silent node", "nodemanager/cluster/forward/spillback_spread.go",
 		" || !sb.silence.mayUse(l)", "",
 	},
+	{
+		"a record reaches the watches that it leaves", "controlplane/state/tables.go",
+		"append(before, s.topicsOf(key)...)", "append(before[:0], s.topicsOf(key)...)",
+	},
+	{
+		"a node watches the groups that it uses", "nodemanager/pure/grouprecords/table.go",
+		"e.used && !e.own && !e.over", "false",
+	},
+	{
+		"a watch does not skip forgotten changes", "controlplane/shardcore/history_topics.go",
+		"if after < max(h.start, h.floors[bucketOf(t)]) {", "if false {",
+	},
 }
 
 // durableReverts are found by the seeds whose actors have the option durable.
