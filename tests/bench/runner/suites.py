@@ -200,7 +200,13 @@ SUITES = {
     ),
     "polling": Suite([script("Mobula", "polling/measure.py measure")]),
     "scaling": Suite(scaling(), ["ray"], [go_build("scaling")]),
-    "simulation": Suite([Step("Mobula", "all cases", [str(BUILT / "simulation")])], build=[go_build("simulation")]),
+    "simulation": Suite(
+        [
+            Step("Mobula", "all cases", [str(BUILT / "simulation")]),
+            *(drop_in(f"scaling/members.py members {nodes}") for nodes in (10, 160)),
+        ],
+        build=[go_build("simulation")],
+    ),
     "latency": Suite(
         [script("Mobula", "latency/measure.py measure", PYTHONPATH=f"{BENCH}:{ROOT / 'clients/python/tests'}")]
     ),

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"runtime/pprof"
 	"strconv"
 	"syscall"
@@ -43,10 +44,15 @@ type usage struct {
 	// Commands counts what the control plane was asked to apply. Reads counts its other requests, except for
 	// heartbeats.
 	Commands, Reads int64
+	// Records and Bytes count what the nodes have received from the control plane, except for answers to heartbeats.
+	// Watches counts the streams that they have opened.
+	Records, Bytes, Watches int64
+	// Memory is the size of the live heap and of the stacks. Only the answer to memoryRequest has it.
+	Memory uint64
 }
 
 // The requests to a role. It answers each with its usage, but only takeRequest begins a new period.
-const takeRequest, peekRequest, stopRequest = 't', 'p', 's'
+const takeRequest, peekRequest, stopRequest, breakRequest, memoryRequest = 't', 'p', 's', 'b', 'm'
 
 // serve runs a role until standard input closes. It prints its usage when it is ready, and again for each request that
 // it reads.
@@ -101,10 +107,20 @@ func (h *host) answerUntilTaken() error {
 		if _, err := os.Stdin.Read(request); err != nil || request[0] == takeRequest {
 			return err
 		}
-		if request[0] == stopRequest {
-			h.nodes[nodeID(1)].stop()
+		u := h.counts()
+		switch request[0] {
+		case stopRequest:
+			h.stopped++
+			h.nodes[nodeID(h.stopped)].stop()
+		case breakRequest:
+			h.traffic.breakWatches()
+		case memoryRequest:
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&m)
+			u.Memory = m.HeapAlloc + m.StackInuse
 		}
-		if err := json.NewEncoder(os.Stdout).Encode(h.counts()); err != nil {
+		if err := json.NewEncoder(os.Stdout).Encode(u); err != nil {
 			return err
 		}
 	}
@@ -141,6 +157,7 @@ type cluster struct {
 	driver                    *session
 	dir                       string
 	records                   mobulav1.ControlPlaneServiceClient
+	started                   measurement // what the start of the nodes has used
 }
 
 // withCluster starts a cluster with a number of executor nodes, calls use, and stops the cluster.
@@ -160,18 +177,28 @@ func withCluster(ctx context.Context, nodes int, use func(*cluster) error) (err 
 			_ = cmd.Wait() // It reports the kill.
 		}
 	}()
+	began := time.Now()
 	for _, role := range []struct {
 		name string
 		*child
-	}{{controlRole, &c.control}, {ownerRole, &c.owner}, {executorsRole, &c.executors}} {
+		used *usage
+	}{
+		{controlRole, &c.control, &c.started.control},
+		{ownerRole, &c.owner, &c.started.owner},
+		{executorsRole, &c.executors, &c.started.executors},
+	} {
 		cmd, err := role.start(ctx, role.name, dir, nodes)
 		if err != nil {
 			return fmt.Errorf("start %s: %w", role.name, err)
 		}
 		started = append(started, cmd)
-		if err := role.answers.Decode(new(usage)); err != nil {
+		if err := role.answers.Decode(role.used); err != nil {
 			return fmt.Errorf("wait for %s: %w", role.name, err)
 		}
+	}
+	c.started.elapsed = time.Since(began)
+	if err := errors.Join(c.awaitQuiet(), c.take(&c.started)); err != nil {
+		return err
 	}
 	conn, err := grpc.NewClient("unix:"+filepath.Join(dir, controlRole),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(observer))
@@ -227,8 +254,8 @@ func (c *child) ask(u *usage) error { return c.request(takeRequest, u) }
 // peek reads only the counts, and does not reset them.
 func (c *child) peek(u *usage) error { return c.request(peekRequest, u) }
 
-// stopFirstNode stops the node with the number 1.
-func (c *child) stopFirstNode() error { return c.request(stopRequest, new(usage)) }
+// stopNextNode stops the running node with the lowest number.
+func (c *child) stopNextNode() error { return c.request(stopRequest, new(usage)) }
 
 func (c *child) request(kind byte, u *usage) error {
 	if _, err := c.requests.Write([]byte{kind}); err != nil {
@@ -243,12 +270,32 @@ type measurement struct {
 	control, owner, executors usage
 }
 
+// add adds the CPU time and the counts of another period.
+func (u *usage) add(other usage) {
+	u.CPU, u.Held, u.HeldMax = u.CPU+other.CPU, u.Held+other.Held, max(u.HeldMax, other.HeldMax)
+	u.Commands, u.Reads, u.NodesUsed = u.Commands+other.Commands, u.Reads+other.Reads, max(u.NodesUsed, other.NodesUsed)
+	u.Records, u.Bytes, u.Watches = u.Records+other.Records, u.Bytes+other.Bytes, u.Watches+other.Watches
+}
+
+// add adds another period.
+func (m *measurement) add(other measurement) {
+	m.elapsed += other.elapsed
+	m.control.add(other.control)
+	m.owner.add(other.owner)
+	m.executors.add(other.executors)
+}
+
+// take adds what the processes have used since they were last asked.
+func (c *cluster) take(m *measurement) error {
+	var u measurement
+	err := errors.Join(c.control.ask(&u.control), c.owner.ask(&u.owner), c.executors.ask(&u.executors))
+	m.add(u)
+	return err
+}
+
 // measure returns what the cluster uses while work runs.
 func (c *cluster) measure(work func() error) (m measurement, err error) {
-	ask := func() error {
-		return errors.Join(c.control.ask(&m.control), c.owner.ask(&m.owner), c.executors.ask(&m.executors))
-	}
-	if err := ask(); err != nil {
+	if err := c.take(new(measurement)); err != nil {
 		return m, err
 	}
 	start := time.Now()
@@ -256,6 +303,39 @@ func (c *cluster) measure(work func() error) (m measurement, err error) {
 		return m, err
 	}
 	m.elapsed = time.Since(start)
-	err = ask()
+	err = c.take(&m)
+	return m, err
+}
+
+// quietTime is how long nothing but heartbeats must pass between the nodes and the control plane before the nodes count
+// as done.
+const quietTime = 2 * heartbeatInterval
+
+// awaitQuiet returns when the nodes have finished their work in the background.
+func (c *cluster) awaitQuiet() error {
+	for before := [4]int64{-1}; ; time.Sleep(quietTime) {
+		var control, executors usage
+		err := errors.Join(c.control.peek(&control), c.executors.peek(&executors))
+		now := [4]int64{control.Reads, control.Commands, executors.Records, executors.Watches}
+		if err != nil || now == before {
+			return err
+		}
+		before = now
+	}
+}
+
+// measureUntilQuiet is like measure, but the usage includes what the nodes do in the background after work has
+// returned.
+func (c *cluster) measureUntilQuiet(work func() error) (measurement, error) {
+	var elapsed time.Duration
+	m, err := c.measure(func() error {
+		start := time.Now()
+		if err := work(); err != nil {
+			return err
+		}
+		elapsed = time.Since(start)
+		return c.awaitQuiet()
+	})
+	m.elapsed = elapsed
 	return m, err
 }

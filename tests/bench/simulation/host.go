@@ -81,8 +81,10 @@ func (h *host) countRequest(
 type host struct {
 	dir, role string
 	nodes     map[id.Node]*node // does not change after start
+	stopped   int               // the number of the node that was stopped last
 
 	commands, reads, workers atomic.Int64
+	traffic                  traffic
 }
 
 // node is a node manager, and what it has used since it was last asked.
@@ -105,13 +107,11 @@ func nodeID(number int) id.Node {
 	return n
 }
 
-// start starts count nodes, numbered from first, and returns when the control plane has a heartbeat of each. Every node
-// also reads the record of every other node. The measurements must not include that, so start waits for it too.
+// start starts count nodes, numbered from first, and returns when the control plane has a heartbeat of each.
 func (h *host) start(first, count int, cpus int64) error {
-	records := &recordCounter{left: count * (first + count), done: make(chan struct{})}
 	conn, err := grpc.NewClient("unix:"+filepath.Join(h.dir, controlRole),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithStreamInterceptor(records.intercept))
+		grpc.WithUnaryInterceptor(h.traffic.call), grpc.WithStreamInterceptor(h.traffic.watch))
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,12 @@ func (h *host) start(first, count int, cpus int64) error {
 	var known sync.WaitGroup
 	for number := first; number < first+count; number++ {
 		n, self := new(node), nodeID(number)
+		var labels map[string]string
+		if number == 0 { // Like the first node of a real cluster, the driver's node is a server.
+			labels = map[string]string{kernel.RoleLabel: kernel.ServerRole}
+		}
 		n.Node, err = clusternode.NewSimulated(kernel.Config{
+			Labels:            labels,
 			NodeID:            self,
 			Epoch:             1,
 			Hostname:          "simulated",
@@ -154,9 +159,6 @@ func (h *host) start(first, count int, cpus int64) error {
 		go n.sendHeartbeats(control, &mobulav1.NodeRef{NodeId: self[:], Epoch: 1}, sync.OnceFunc(known.Done))
 	}
 	known.Wait()
-	if count > 0 {
-		<-records.done
-	}
 	go h.acceptLinks(links)
 	if owner := h.nodes[nodeID(0)]; owner != nil {
 		drivers, err := net.Listen("unix", filepath.Join(h.dir, driverSocket))
@@ -170,7 +172,10 @@ func (h *host) start(first, count int, cpus int64) error {
 
 // counts returns the part of the usage that is counted.
 func (h *host) counts() usage {
-	return usage{Workers: int(h.workers.Load()), Commands: h.commands.Load(), Reads: h.reads.Load()}
+	return usage{
+		Workers: int(h.workers.Load()), Commands: h.commands.Load(), Reads: h.reads.Load(),
+		Records: h.traffic.records.Load(), Bytes: h.traffic.bytes.Load(), Watches: h.traffic.opened.Load(),
+	}
 }
 
 // takeUsage returns what the role has used since the last call.
@@ -178,6 +183,9 @@ func (h *host) takeUsage() usage {
 	u := h.counts()
 	h.commands.Add(-u.Commands)
 	h.reads.Add(-u.Reads)
+	h.traffic.records.Add(-u.Records)
+	h.traffic.bytes.Add(-u.Bytes)
+	h.traffic.opened.Add(-u.Watches)
 	for _, n := range h.nodes {
 		held := time.Duration(n.held.Swap(0))
 		u.Held, u.HeldMax = u.Held+held, max(u.HeldMax, held)
@@ -220,49 +228,6 @@ func (n *node) sendHeartbeats(control mobulav1.ControlPlaneServiceClient, ref *m
 		case <-n.Membership().Reserved():
 		}
 	}
-}
-
-// recordCounter closes done when the watches of a connection have delivered a number of node records.
-type recordCounter struct {
-	done chan struct{}
-
-	mu   sync.Mutex // guards left
-	left int
-}
-
-func (c *recordCounter) intercept(
-	ctx context.Context,
-	d *grpc.StreamDesc,
-	cc *grpc.ClientConn,
-	method string,
-	open grpc.Streamer,
-	o ...grpc.CallOption,
-) (grpc.ClientStream, error) {
-	stream, err := open(ctx, d, cc, method, o...)
-	return countedStream{stream, c}, err
-}
-
-// countedStream reports its node records to a recordCounter.
-type countedStream struct {
-	grpc.ClientStream
-	counter *recordCounter
-}
-
-// RecvMsg implements grpc.ClientStream.
-func (s countedStream) RecvMsg(m any) error {
-	err := s.ClientStream.RecvMsg(m)
-	response, _ := m.(*mobulav1.WatchRecordsResponse)
-	s.counter.mu.Lock()
-	defer s.counter.mu.Unlock()
-	for _, e := range response.GetEvents() {
-		if e.GetRecord().GetNode() == nil {
-			continue
-		}
-		if s.counter.left--; s.counter.left == 0 {
-			close(s.counter.done)
-		}
-	}
-	return err
 }
 
 // network connects a node to the others. A connection begins with the ids of both nodes, which certificates would

@@ -11,12 +11,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/pure/resource"
 )
 
-const (
-	// actorsPerLink is how many actors of one job a node has.
-	actorsPerLink = 10
-	// quietTime is how long the control plane must get nothing but heartbeats before the nodes count as done.
-	quietTime = 2 * heartbeatInterval
-)
+// actorsPerLink is how many actors of one job a node has.
+const actorsPerLink = 10
 
 // manyJobs is a cluster on which jobs with restartable actors start, lose a node, and end at once. All drivers are on
 // the owner.
@@ -128,25 +124,28 @@ func (j *actorJob) callActorsOf(ctx context.Context, m manyJobs, job, node int) 
 	return checkSum(sum, request{}, len(actors))
 }
 
-// declareDead records the death of a node, as the end of its lease would. It returns when that node has stopped.
-func (c *cluster) declareDead(ctx context.Context, number int) error {
-	node := nodeID(number)
-	m := &mobulav1.MarkNodeDead{
-		Ref:   &mobulav1.NodeRef{NodeId: node[:], Epoch: 1},
-		Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED},
+// declareDead records the deaths of the first nodes at once, as the end of their leases would. It returns when these
+// nodes have stopped.
+func (c *cluster) declareDead(ctx context.Context, count int) error {
+	client := nodeID(1)
+	batch := &mobulav1.Batch{ClientId: client[:]}
+	for number := 1; number <= count; number++ {
+		node := nodeID(number)
+		m := &mobulav1.MarkNodeDead{
+			Ref:   &mobulav1.NodeRef{NodeId: node[:], Epoch: 1},
+			Cause: &mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_CRASHED},
+		}
+		batch.Commands = append(batch.Commands,
+			&mobulav1.Command{Sequence: uint64(number), Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: m}})
 	}
-	r, err := c.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: &mobulav1.Batch{
-		ClientId: node[:], Commands: []*mobulav1.Command{
-			{Sequence: 1, Kind: &mobulav1.Command_MarkNodeDead{MarkNodeDead: m}},
-		},
-	}})
-	if err != nil {
-		return err
+	r, err := c.records.ApplyCommands(ctx, &mobulav1.ApplyCommandsRequest{Batch: batch})
+	for _, result := range r.GetResult().GetResults() {
+		if result.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
+			return errors.New(result.GetMessage())
+		}
+		err = errors.Join(err, c.executors.stopNextNode())
 	}
-	if result := r.GetResult().GetResults()[0]; result.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
-		return errors.New(result.GetMessage())
-	}
-	return c.executors.stopFirstNode()
+	return err
 }
 
 // awaitNoActors returns when the control plane has no live actor, and no node has a worker.
@@ -162,24 +161,4 @@ func (c *cluster) awaitNoActors(ctx context.Context) error {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-}
-
-// measureUntilQuiet is like measure, but the usage includes what the nodes do in the background after work has
-// returned.
-func (c *cluster) measureUntilQuiet(work func() error) (measurement, error) {
-	var elapsed time.Duration
-	m, err := c.measure(func() error {
-		start := time.Now()
-		err := work()
-		elapsed = time.Since(start)
-		for before, now := (usage{Reads: -1}), (usage{}); err == nil &&
-			(now.Reads != before.Reads || now.Commands != before.Commands); {
-			time.Sleep(quietTime)
-			before = now
-			err = c.control.peek(&now)
-		}
-		return err
-	})
-	m.elapsed = elapsed
-	return m, err
 }

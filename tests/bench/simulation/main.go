@@ -1,9 +1,11 @@
-// Command simulation measures clusters that are too large for one machine's processes. It runs the real node manager a
-// thousand times in one process, beside a real control plane. Only the driver and the workers are simulated: they speak
+// Command simulation measures clusters that are too large for one machine's processes. It runs the real node manager up to
+// 4,000 times in one process, beside a real control plane. Only the driver and the workers are simulated: they speak
 // the session protocol, and sleep instead of working. Links are Unix sockets without TLS, and the control plane keeps
 // its state in memory.
 //
 //	make bench SUITES=simulation
+//	simulation groups 4000 # runs only the workload with a group on each of 4,000 nodes
+//	simulation wide 1000   # runs only the workload with one group on 1,000 nodes
 //
 // The control plane, the driver's node and the other nodes are three processes, so that each has its own CPU time.
 // If MOBULA_SIMULATION_PROFILES names a directory, the processes write CPU profiles there.
@@ -28,6 +30,8 @@ func main() {
 		err = serve(role, os.Args[1:])
 	} else if slices.Contains(os.Args[1:], "lock") {
 		err = measureLock(context.Background())
+	} else if len(os.Args) == 3 && (os.Args[1] == "groups" || os.Args[1] == "wide") {
+		err = runGroupsAlone(context.Background(), os.Args[1], os.Args[2])
 	} else {
 		err = run(context.Background(), sizesOf(sample.Quick()), sample.Record)
 	}
@@ -43,22 +47,28 @@ type sizes struct {
 	empty int   // the number of empty tasks
 	tree  tree  // its rollout is also the length of a sleeping task
 	jobs  manyJobs
+	// groups and wide have the numbers of nodes with a group on each node, and with one group on all nodes.
+	groups, wide []int
 }
 
 func sizesOf(quick bool) sizes {
 	if quick {
 		return sizes{
-			nodes: []int{2},
-			empty: 1000,
-			tree:  tree{aggregators: 2, fanOut: 16, rollout: 20 * time.Millisecond},
-			jobs:  manyJobs{nodes: 64, jobs: 4, spread: 16},
+			nodes:  []int{2},
+			empty:  1000,
+			tree:   tree{aggregators: 2, fanOut: 16, rollout: 20 * time.Millisecond},
+			jobs:   manyJobs{nodes: 64, jobs: 4, spread: 16},
+			groups: []int{8, 64},
+			wide:   []int{8},
 		}
 	}
 	return sizes{
-		nodes: []int{0, 1, 8, 32, 1000},
-		empty: 200_000,
-		tree:  tree{aggregators: 32, fanOut: 256, rollout: time.Second},
-		jobs:  manyJobs{nodes: 1000, jobs: 100, spread: 40},
+		nodes:  []int{0, 1, 8, 32, 1000},
+		empty:  200_000,
+		tree:   tree{aggregators: 32, fanOut: 256, rollout: time.Second},
+		jobs:   manyJobs{nodes: 1000, jobs: 100, spread: 40},
+		groups: []int{250, 1000, 4000},
+		wide:   []int{250, 1000},
 	}
 }
 
@@ -82,7 +92,8 @@ func (record recorder) row(table, name string, figures []figure) error {
 	return nil
 }
 
-// run measures the cost of a task on each size of cluster, then many jobs with actors, and then Evolution Strategies.
+// run measures the cost of a task on each size of cluster, then many jobs with actors, then placement groups, and then
+// Evolution Strategies.
 func run(ctx context.Context, s sizes, out recorder) error {
 	for _, nodes := range s.nodes {
 		if err := withCluster(ctx, nodes, func(c *cluster) error {
@@ -92,6 +103,9 @@ func run(ctx context.Context, s sizes, out recorder) error {
 		}
 	}
 	if err := withCluster(ctx, s.jobs.nodes, func(c *cluster) error { return s.jobs.run(ctx, c, out) }); err != nil {
+		return err
+	}
+	if err := runGroups(ctx, s, out); err != nil {
 		return err
 	}
 	return withCluster(ctx, s.tree.aggregators*s.tree.fanOut/cpusPerNode, func(c *cluster) error {

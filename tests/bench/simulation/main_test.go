@@ -21,10 +21,14 @@ func TestMain(m *testing.M) {
 
 func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 	t.Parallel()
-	long.Test(t, "it starts nine processes")
+	long.Test(t, "it starts six clusters")
 	var out strings.Builder
 	requestsAtDeath, commandsAtEnd := 0.0, 0.0
+	received := make(map[string]float64)
 	record := func(c sample.Cell) error {
+		if c.Table == "groups" && c.Column == "Records per member" {
+			received[c.Case] = c.Values[0]
+		}
 		if c.Case == "One node dies" && c.Unit == "" {
 			requestsAtDeath += c.Values[0]
 		}
@@ -43,6 +47,13 @@ func TestASmallSimulationPrintsEveryRow(t *testing.T) {
 		if !strings.Contains(out.String(), row) {
 			t.Errorf("the row %q is missing in:\n%s", row, &out)
 		}
+	}
+	// A member needs the record of the server, and a few versions of the records of the groups that it is offered.
+	if n := received["64 nodes: start"]; n < 2 || n > 16 {
+		t.Errorf("each of 64 members has received %v records", n)
+	}
+	if n, ok := received["64 nodes: all watches break"]; n != 0 || !ok {
+		t.Errorf("each member has received %v records after its watches broke", n)
 	}
 	if jobs := sizesOf(true).jobs.jobs; commandsAtEnd != float64(jobs) {
 		t.Errorf("the end of %d jobs has caused %v commands", jobs, commandsAtEnd)
