@@ -118,6 +118,9 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 	}) {
 		return nil, status.Errorf(codes.InvalidArgument, "a resource has more than %d devices", accelerator.MaxDevices)
 	}
+	// The record is read under mu. Otherwise the heartbeat could add a member again whose death syncNodes has just read.
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	found, err := m.shard.Stale().Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: who[:]})
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "node: %v", err)
@@ -133,8 +136,6 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 		return nil, status.Errorf(codes.FailedPrecondition, "the cluster has declared the node dead: %s",
 			record.GetCause().GetMessage())
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	at := m.enter(who, record)
 	at.lastHeartbeat, at.free, at.queued = time.Now(), r.GetFree(), r.GetQueued()
 	m.cluster.Heartbeat(who, at.free, at.queued)

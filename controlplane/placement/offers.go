@@ -1,6 +1,6 @@
 package placement
 
-// offerNs is for how long a sample expects a node to reserve the bundles that it was offered.
+// offerNs is for how long after its first offer a sample expects a node to reserve what it was offered.
 const offerNs = 30_000_000_000
 
 // offer is what a node will have free once it has reserved the bundles that it was offered. A heartbeat that the node
@@ -13,14 +13,14 @@ type offer struct {
 
 // noteOffer notes that some units of a node's resource are offered. They must still count as free.
 func (c *Cluster) noteOffer(slot int, col *column, units int64) {
-	if len(c.nodes) <= scanMax || col.selector {
+	if len(c.nodes) <= scanMax || col.selector || c.settingAside {
 		return
 	}
 	left, n := c.expectedFree(slot, col)-units, &c.nodes[slot]
 	if n.offer.until <= c.now {
-		n.offer.left = make(map[*column]int64)
+		n.offer = offer{left: make(map[*column]int64), until: c.now + offerNs}
 	}
-	n.offer.left[col], n.offer.until = left, c.now+offerNs
+	n.offer.left[col] = left
 }
 
 // endOffer forgets the offers to a node if its heartbeat shows that it has reserved them.

@@ -27,11 +27,12 @@ type Cluster struct {
 	nodes   []node
 	columns map[string]*column
 	// selected caches which nodes match a selector. It is cleared when a node is added or removed.
-	selected map[string][]bool
-	turn     int            // where the next search begins, so that equal nodes take turns
-	sampled  int            // where the next sample for a group begins
-	now      int64          // the time of the latest request for a group
-	pending  []pendingGroup // the highest priority first
+	selected     map[string][]bool
+	turn         int            // where the next search begins, so that equal nodes take turns
+	sampled      int            // where the next sample for a group begins
+	now          int64          // the time of the latest request for a group
+	settingAside bool           // nobody gets the result of the current search
+	pending      []pendingGroup // the highest priority first
 }
 
 type node struct {

@@ -62,14 +62,20 @@ func (c *Cluster) placeInSample(g *Group, d *demand) (p *packing, at []int) {
 		return nil, nil
 	}
 	kinds, avoided := c.fewestKinds(d), c.slotsOf(g.Avoid)
-	slots := c.sample(d, func(slot int) bool {
-		return len(c.nodes[slot].owns) <= kinds && d.fitsOne(slot, c.expectedFree) && !avoided[slot]
+	search := packing{demand: d, strategy: g.Strategy}
+	needs := d // A node for a packed group must have room for all bundles.
+	if !search.spreads() {
+		needs = &demand{columns: d.columns, shapes: []shape{{wants: search.sums()}}, bundles: 1}
+	}
+	slots := c.sample(needs, func(slot int) bool {
+		return len(c.nodes[slot].owns) <= kinds && needs.fitsOne(slot, c.expectedFree) && !avoided[slot]
 	})
 	if len(slots) == 0 {
 		return nil, nil
 	}
 	first, last := slots[0], slots[len(slots)-1]
-	if from := c.slotOf(g.From); from >= 0 && !slices.Contains(slots, from) {
+	if from := c.slotOf(g.From); from >= 0 && !slices.Contains(slots, from) &&
+		needs.fitsOne(from, c.expectedFree) {
 		slots = append(slots, from)
 	}
 	if p = c.pack(g, d, slots, false); p.spreads() {

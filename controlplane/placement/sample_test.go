@@ -16,8 +16,8 @@ func TestABurstOfGroupsGetsDifferentNodesDespiteEarlierHeartbeats(t *testing.T) 
 	idle := amounts{8, 0}
 	c, taken := clusterOf(equalNodes(idle), equalNodes(idle)), make(map[id.Node]bool)
 	place := func() id.Node {
-		g := &Group{Bundles: bundlesOf(amounts{5, 0}), Strategy: strictPack}
-		if p, _ := c.placeInSample(g, c.demandOf(g)); p != nil && len(p.candidates) > 1+sampleSpare {
+		g := &Group{Bundles: bundlesOf(amounts{2, 0}, amounts{3, 0}), Strategy: strictPack}
+		if p, _ := c.placeInSample(g, c.demandOf(g)); p != nil && len(p.candidates) > 2+sampleSpare {
 			t.Fatalf("the search has %d candidates", len(p.candidates))
 		}
 		node := c.PlaceInTurn(g, 1).Nodes[0]

@@ -82,7 +82,9 @@ func addFree(portions []portion, sign int64) {
 
 // setAside places a pending group, appends what that has subtracted to aside, and reports whether the group fits.
 func (c *Cluster) setAside(g *Group, aside *[]portion) bool {
+	c.settingAside = true
 	nodes := c.placeOrWait(g).Nodes
+	c.settingAside = false
 	for bundle, nodeID := range nodes {
 		for _, q := range g.Bundles[bundle].GetDemand() {
 			if q.GetUnits() > 0 {

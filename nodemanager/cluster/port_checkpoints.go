@@ -78,6 +78,9 @@ func (c *Components) onNodes(u recovery.NodeUpdate) {
 			c.Forwarding.Spillback.OnNodeAlive(node)
 		}
 	}
+	if slices.Contains(u.Read, topic.PlainNodes) {
+		c.Forwarding.Spillback.OnPlainNodesRead()
+	}
 	if len(u.Read) > 0 {
 		c.Forwarding.GroupDirectory.OnNodesRead()
 	} else if !changed {
@@ -85,7 +88,7 @@ func (c *Components) onNodes(u recovery.NodeUpdate) {
 	}
 	c.CheckpointFiles.Repairer.Wake()
 	c.Checkpoints.Committer.OnNodesChanged()
-	if joined && (u.Complete || !slices.Contains(u.Read, topic.AllNodes)) { // Otherwise they are only new to this node.
+	if joined {
 		c.Recovery.Checkpoints.OnNodeJoined()
 	}
 }

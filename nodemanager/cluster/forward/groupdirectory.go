@@ -309,10 +309,16 @@ func (gd *GroupDirectory) RecordRemoval(group [16]byte) {
 	gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: group[:]}}, nil)
 }
 
-// read returns the current record with a key, or nil. If this node uses the group, it also updates the copy.
+// read returns the current record with a key, or nil. It also updates the copy. A group that is read by its id
+// counts as used, so it is followed from then on.
 func (gd *GroupDirectory) read(ctx context.Context, key *mobulav1.RecordKey) (*mobulav1.GroupRecord, error) {
 	found, err := kernel.ReadRecord(ctx, gd.Shared, key)
-	gd.Loop.Locked(func() { gd.learn(found.GetGroup()) })
+	gd.Loop.Locked(func() {
+		if group := key.GetId(); len(group) == 16 {
+			gd.records.Use([16]byte(group))
+		}
+		gd.learn(found.GetGroup())
+	})
 	return found.GetGroup(), err
 }
 
@@ -323,7 +329,6 @@ func groupKey(group []byte) *mobulav1.RecordKey {
 // await reads the record of a group until it exists, or until the control plane has answered for the time limit that it
 // does not. One answer is enough for a job without links, because no other node can have given it the id.
 func (gd *GroupDirectory) await(ctx context.Context, j *kernel.Job, group [16]byte, limit time.Duration) error {
-	gd.Loop.Locked(func() { gd.records.Use(group) })
 	pause := 5 * time.Millisecond
 	for waited := time.Duration(0); ; waited, pause = waited+pause, min(2*pause, time.Second) {
 		record, err := gd.read(ctx, groupKey(group[:]))
@@ -350,9 +355,6 @@ func (gd *GroupDirectory) IsGone(ctx context.Context, group []byte) (bool, error
 		return false, nil
 	}
 	// The watch may be behind, and the actor's restart must find the group.
-	if len(group) == 16 {
-		gd.Loop.Locked(func() { gd.records.Use([16]byte(group)) })
-	}
 	record, err := gd.read(ctx, groupKey(group))
 	return err == nil && (record == nil || record.GetRemoved()), err
 }
@@ -360,6 +362,7 @@ func (gd *GroupDirectory) IsGone(ctx context.Context, group []byte) (bool, error
 // mayHaveDamagedGroup reports whether some group may have been complete, and be pending again. A node follows such
 // groups once it creates groups itself. Until it has them, it knows only that there are none if no node has died.
 func (gd *GroupDirectory) mayHaveDamagedGroup() bool {
+	gd.records.KeepDamaged()
 	if known := gd.watch.Need(topic.DamagedGroups); !known || !gd.nodes.hasDied() {
 		return gd.nodes.hasDied()
 	}

@@ -132,9 +132,6 @@ func (gd *GroupDirectory) describeOne(
 	}
 	p := gd.groups.Get(group)
 	known := p != nil || gd.records.Get(group) != nil
-	if known && p == nil {
-		gd.records.Use(group)
-	}
 	if known && !gd.recorder.Available() ||
 		p != nil && p.Job == j && isAlone(j) && p.Info.GetName() == "" && !p.Detached {
 		answer()

@@ -104,6 +104,16 @@ func hasAccelerators(l *resource.Ledger) bool {
 	return false
 }
 
+// needsAccelerator reports whether no plain node can have room for a shape.
+func needsAccelerator(shape *resource.Shape, set *resource.Set) bool {
+	for i := range shape.Len() {
+		if c, need := shape.At(i); need > 0 && accelerator.Is(set.Name(c)) {
+			return true
+		}
+	}
+	return false
+}
+
 // hasResources reports whether a node would have room for a shape if it were idle.
 func hasResources(r *mobulav1.NodeRecord, shape *resource.Shape, set *resource.Set) bool {
 	for i := range shape.Len() {

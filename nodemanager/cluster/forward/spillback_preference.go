@@ -56,7 +56,7 @@ func (p *preference) plainNodes(
 	}
 	shape, strategy := t.Class.Spec().Shape, t.Options.GetSchedulingStrategy()
 	if shape.Need(resource.CPU) == 0 || strategy.GetSpread() || strategy.GetNodeAffinity() != nil ||
-		strategy.GetNodeLabels() != nil || t.GroupID() != nil {
+		strategy.GetNodeLabels() != nil || t.GroupID() != nil || needsAccelerator(shape, sh.Resources) {
 		return nil, true
 	}
 	records, known := k.plainRecords()
@@ -168,6 +168,16 @@ func mayPrefer(t *kernel.Task) bool {
 	default:
 		return (t.Sched.Class == nil || t.Sched.Class == c) && !c.Spec().LocalOnly && !r.Undecided &&
 			len(r.Targets) == 0 && !r.Spread
+	}
+}
+
+// OnPlainNodesRead resumes the tasks that have waited for the records of the plain nodes. Later tasks would otherwise
+// pass them.
+func (sb *Spillback) OnPlainNodesRead() {
+	for _, j := range sb.jobs.All() {
+		for _, t := range j.SortedTemplates() {
+			sb.resumeDeferred(t, false)
+		}
 	}
 }
 

@@ -32,6 +32,8 @@ type Table struct {
 	entries map[ID]*entry
 	removed []ID // the groups whose removal the watch has delivered, the oldest first
 	missing []ID // the followed groups that had no record, the oldest first
+
+	keepsDamaged bool
 }
 
 type entry struct {
@@ -85,6 +87,9 @@ func (t *Table) Forget(group ID) {
 // Use keeps the copy of a group up to date until the group is removed. The group need not have a record yet.
 func (t *Table) Use(group ID) { t.change(group, func(e *entry) { e.used = true }) }
 
+// KeepDamaged notes that the node watches the damaged groups from now on.
+func (t *Table) KeepDamaged() { t.keepsDamaged = true }
+
 // Creating notes that the node has asked to record a group, which it then manages.
 func (t *Table) Creating(group ID) { t.change(group, func(e *entry) { e.used, e.own = true, true }) }
 
@@ -128,8 +133,9 @@ func (e *entry) store(record *mobulav1.GroupRecord) bool {
 // the driver of the group's job is on this node.
 func (t *Table) OnWatched(record *mobulav1.GroupRecord, hasDriver bool) (stored bool) {
 	group, own := ID(record.GetGroupId()), t.isOwn(record)
-	if e := t.entries[group]; (e == nil || !e.used) && !own &&
-		(record.GetRemoved() || !topic.IsDamaged(record) && (!hasDriver || record.GetDetached())) {
+	inTopic := own || !record.GetRemoved() &&
+		(t.keepsDamaged && topic.IsDamaged(record) || hasDriver && !record.GetDetached())
+	if e := t.entries[group]; !inTopic && (e == nil || !e.used) {
 		t.Forget(group)
 		return false
 	}

@@ -61,7 +61,10 @@ func TestOnlyRecordsThatStayUpToDateAreKept(t *testing.T) {
 	}
 	damaged := hostedBy(other, 2)
 	damaged.Reason, damaged.WasComplete = "lost", true
-	if !table.OnWatched(damaged, false) || !table.OnWatched(hostedBy(other, 3), true) {
+	if table.OnWatched(damaged, false) {
+		t.Error("a damaged group is kept although its topic is not watched")
+	}
+	if table.KeepDamaged(); !table.OnWatched(damaged, false) || !table.OnWatched(hostedBy(other, 3), true) {
 		t.Error("a damaged group or a driver's group is not kept")
 	}
 	if table.OnWatched(removed(group, 4), true); table.Get(group) != nil {
