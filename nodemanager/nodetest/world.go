@@ -234,11 +234,7 @@ func (w *World) RefusalIn(
 			Language: language,
 			Sched:    n.Sched.NewJob(nil),
 			Code:     kernel.JobCode{Functions: map[string]uint64{"f": 7}},
-			Templates: kernel.JobTemplates{
-				ByKey:    make(map[string]*kernel.Template),
-				ByNumber: make(map[uint32]*kernel.Template),
-			},
-			Workers: kernel.JobWorkers{Envs: make(map[string]map[string]string)},
+			Workers:  kernel.JobWorkers{Envs: make(map[string]map[string]string)},
 		}
 		if e := n.Templates.Intern(&kernel.Session{Job: j}, m, nil).Refused; e != nil {
 			if e.GetKind() != mobulav1.ErrorKind_ERROR_KIND_INVALID_ARGUMENT || e.GetExecution() != NotExecuted {

@@ -58,10 +58,10 @@ func (gd *GroupDirectory) search(t *kernel.Template, group [16]byte) (again bool
 // endSearches routes the templates that have waited for the first record of a group, or were refused without it.
 func (gd *GroupDirectory) endSearches(group [16]byte) {
 	for _, j := range gd.jobs.All() {
-		for _, t := range j.TemplatesWhere(func(t *kernel.Template) bool {
-			return t.Group == nil && string(t.GroupID()) == string(group[:])
-		}) {
-			gd.spillback.reroute(t)
+		for _, t := range j.Templates.OfGroup(group) {
+			if t.Group == nil {
+				gd.spillback.reroute(t)
+			}
 		}
 	}
 }
@@ -120,7 +120,7 @@ func (gd *GroupDirectory) ChooseNodes(
 		default:
 			selects, known := gd.selects(t, node)
 			if unplaced = unplaced || !known; selects {
-				t.Routing.AddTarget(node)
+				t.AddTarget(node)
 				betterElsewhere = betterElsewhere || !l.HasUnneeded(spec.Shape)
 			}
 		}
@@ -128,7 +128,7 @@ func (gd *GroupDirectory) ChooseNodes(
 	}
 	elsewhere := len(t.Routing.Targets) > 0
 	if t.Routing.FromPeer {
-		t.Routing.ClearTargets()
+		t.ClearTargets()
 	}
 	switch {
 	case !fits: // A peer would only decline such a task, and the task would wait forever.

@@ -401,8 +401,10 @@ func (gp *GroupPlanner) setNodes(p *kernel.Group, nodes []id.Node) {
 // reroute decides again where the work of a group runs.
 func (gp *GroupPlanner) reroute(p *kernel.Group) {
 	for _, j := range gp.jobs.All() {
-		for _, t := range j.TemplatesWhere(func(t *kernel.Template) bool { return t.Group == p }) {
-			gp.spillback.reroute(t)
+		for _, t := range j.Templates.OfGroup(p.ID) {
+			if t.Group == p {
+				gp.spillback.reroute(t)
+			}
 		}
 	}
 }

@@ -2,7 +2,6 @@ package forward
 
 import (
 	"cmp"
-	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
@@ -89,10 +88,7 @@ func (sb *Spillback) ForwardByStrategy(t *kernel.Task) bool {
 
 // OnLinkOpened calls ForwardExcess for the templates whose queued tasks may use a new link.
 func (sb *Spillback) OnLinkOpened(l *kernel.Link) {
-	for _, t := range l.Job.TemplatesWhere(func(t *kernel.Template) bool {
-		return t.Class != nil && t.Class.Queued() > 0 &&
-			(len(t.Routing.Targets) == 0 || slices.Contains(t.Routing.Targets, l.Node))
-	}) {
+	for _, t := range l.Job.Templates.QueuedFor(l.Node) {
 		sb.ForwardExcess(t.Class)
 	}
 }

@@ -184,7 +184,7 @@ func (gt *GroupTable) Stop(p *kernel.Group) {
 	refused := proto.CloneOf(gone)
 	refused.Execution = mobulav1.Execution_EXECUTION_NOT_EXECUTED
 	for _, j := range gt.jobs.All() {
-		for _, t := range j.Templates.ByKey {
+		for _, t := range j.Templates.OfGroup(p.ID) {
 			if t.Group == p {
 				t.Refuse(refused)
 			}
@@ -243,6 +243,9 @@ func (gt *GroupTable) keepRemoved(p *kernel.Group) {
 func (gt *GroupTable) tasksIn(p *kernel.Group) []*kernel.Task {
 	var tasks []*kernel.Task
 	for _, j := range gt.jobs.All() {
+		if len(j.Templates.OfGroup(p.ID)) == 0 { // The search below visits every link of the job.
+			continue
+		}
 		tasks = append(tasks, gt.jobs.Unfinished(j, func(c *scheduler.Class) bool {
 			t := j.Templates.ByNumber[uint32(c.Spec().Function)]
 			return t != nil && t.Group == p && c.Spec().Env != kernel.GroupEnv

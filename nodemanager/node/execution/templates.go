@@ -100,10 +100,7 @@ func (tp *TemplateTable) Release(t *kernel.Template) {
 	if t.Uses--; t.Uses > 0 {
 		return
 	}
-	if t.Job.Templates.ByKey[t.Key] == t {
-		delete(t.Job.Templates.ByKey, t.Key)
-	}
-	delete(t.Job.Templates.ByNumber, t.Number)
+	t.Job.Templates.Remove(t)
 	for _, c := range t.Routing.Classes {
 		tp.Sched.Forget(c)
 	}
@@ -193,7 +190,7 @@ func (tp *TemplateTable) Intern(
 		refuseClass(t, e)
 	}
 	t.Lifecycle, t.SpeculativeAttempts = lifecycleSpec(t, &tp.Limits), speculativeAttempts(t)
-	j.Templates.ByKey[t.Key], j.Templates.ByNumber[t.Number] = t, t
+	j.Templates.Add(t)
 	return t
 }
 

@@ -100,7 +100,7 @@ func (tp *TemplateTable) classify(t *kernel.Template, j *kernel.Job) *mobulav1.E
 // ClassifyAgain computes the class in which the later tasks of a template are queued. If they cannot run, it refuses
 // the template and returns the error.
 func (tp *TemplateTable) ClassifyAgain(t *kernel.Template) *mobulav1.ErrorValue {
-	t.Routing.ClearTargets()
+	t.ClearTargets()
 	if e := tp.classify(t, t.Job); e != nil {
 		refuseClass(t, e)
 		return e

@@ -61,7 +61,7 @@ func (tp *TemplateTable) locateAt(
 	case wanted == tp.ID:
 		t.Routing.LocalOnly = !soft || t.Routing.LocalOnly
 	case tp.Config.Network != nil && !t.Routing.LocalOnly && !t.Routing.Anywhere:
-		t.Routing.TargetOnly(wanted)
+		t.AddTarget(wanted)
 		spec.UnmetConstraint = fmt.Sprintf("it must run on node %v", wanted)
 	case !soft:
 		return (&kernel.NoNodeError{Node: wanted}).Refusal(t)

@@ -1,10 +1,8 @@
 package kernel
 
 import (
-	"cmp"
 	"crypto/rand"
 	"os"
-	"slices"
 	"strings"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -49,12 +47,6 @@ type JobParts struct {
 	Spillback Part // of package forward
 }
 
-// JobTemplates indexes the templates of a job.
-type JobTemplates struct {
-	ByKey    map[string]*Template // by Template.Key
-	ByNumber map[uint32]*Template // by Template.Number
-}
-
 // ChooseID gives a random id to a job that begins on this node.
 func (j *Job) ChooseID() {
 	_, _ = rand.Read(j.ID[:]) // Read never returns an error.
@@ -67,22 +59,6 @@ func (j *Job) String() string { return j.ID.String() }
 // submission, because the submission has a record of its own, and a burst of supervisors would displace the history of
 // the users' jobs.
 func (j *Job) Transient() bool { return strings.HasPrefix(j.Namespace, keyspace.Supervisors) }
-
-// SortedTemplates returns the templates of a job in the order of their registration.
-func (j *Job) SortedTemplates() []*Template {
-	return j.TemplatesWhere(func(*Template) bool { return true })
-}
-
-// TemplatesWhere returns those of the job's templates that satisfy a condition, in the order of their numbers.
-func (j *Job) TemplatesWhere(wanted func(*Template) bool) (found []*Template) {
-	for _, t := range j.Templates.ByKey {
-		if wanted(t) {
-			found = append(found, t)
-		}
-	}
-	slices.SortFunc(found, func(a, b *Template) int { return cmp.Compare(a.Number, b.Number) })
-	return found
-}
 
 // AttachDriver gives a new job its driver on this node, and the driver's executable if it has sent one.
 func (j *Job) AttachDriver(s *Session, executable *os.File) {

@@ -73,7 +73,6 @@ func (jt *JobTable) Create(h *mobulav1.Hello) (*Job, error) {
 			Env:       h.GetWorkerEnv(),
 			Envs:      make(map[string]map[string]string),
 		},
-		Templates: JobTemplates{ByKey: make(map[string]*Template), ByNumber: make(map[uint32]*Template)},
 	}
 	j.Workers.Version = h.GetLanguageVersion()
 	j.registerFunctions(h)

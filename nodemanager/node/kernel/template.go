@@ -171,16 +171,3 @@ func (r *Routing) Postpone(spec *scheduler.Spec, why string) {
 
 // EndGroupSearch notes that the search for the tasks' placement group is over.
 func (r *Routing) EndGroupSearch() { r.GroupSearched = true }
-
-// TargetOnly makes node the only other node that may run the tasks.
-func (r *Routing) TargetOnly(node id.Node) { r.Targets = []id.Node{node} }
-
-// AddTarget adds a node to those that may run the tasks.
-func (r *Routing) AddTarget(node id.Node) {
-	if !slices.Contains(r.Targets, node) {
-		r.Targets = append(r.Targets, node)
-	}
-}
-
-// ClearTargets lets any node run the tasks.
-func (r *Routing) ClearTargets() { r.Targets = nil }
