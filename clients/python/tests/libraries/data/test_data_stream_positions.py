@@ -151,6 +151,9 @@ def test_a_lost_position_is_refused_but_a_first_run_may_fail_before_it_has_one(t
 @pytest.mark.usefixtures("node")
 def test_a_position_of_offsets_in_format_1_continues(tmp_path):
     class Log(streaming.StreamSource):
+        def get_name(self):
+            return "Log"
+
         def available(self):
             return {"a": range(5), "b": range(3)}
 

@@ -16,6 +16,9 @@ MESSAGES = 8
 
 
 class Numbers(streaming.StreamSource):
+    def get_name(self):
+        return "Numbers"
+
     def available(self):
         return {"all": range(MESSAGES)}
 

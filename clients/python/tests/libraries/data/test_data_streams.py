@@ -293,10 +293,24 @@ def test_new_partitions_are_read_from_their_oldest_message(inbox):
     assert sink.calls == [(0, ["a5", "b3", "b4"])]
 
 
+def test_a_source_must_name_its_data():
+    class Events(streaming.StreamSource):
+        pass
+
+    with pytest.raises(NotImplementedError, match="Events must define get_name"):
+        data.read_stream(Events())
+    Events.get_name = lambda self: None
+    with pytest.raises(TypeError, match="must return a string"):
+        data.read_stream(Events())
+
+
 def test_a_source_gets_the_calls_of_its_hooks(inbox):
     calls = []
 
     class Source(streaming.StreamSource):
+        def get_name(self):
+            return "Source"
+
         def available(self):
             return {"a": range(1)}
 
@@ -401,6 +415,9 @@ def test_read_new_files_chooses_files_and_hands_on_the_other_options(inbox):
 
 def test_read_stream_hands_on_its_options_and_the_sink_gets_its_format(inbox):
     class Resources(streaming.StreamSource):
+        def get_name(self):
+            return "Resources"
+
         def available(self):
             return {"a": range(1)}
 

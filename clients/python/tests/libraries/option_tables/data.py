@@ -373,8 +373,9 @@ TABLE = Table(
         "ParquetSink DeltaSink": {"filesystem": Tested("test_a_bucket_has_each_batch_once_after_a_crash_and_a_race")},
         "ParquetSink": {"schema compression": Tested("test_the_file_has_the_given_schema_and_compression")},
         "DeltaSink": {
-            "_check_unused()": Tested("test_an_old_copy_of_the_checkpoint_is_refused_by_every_run"),
-            "_example_file()": Tested("test_a_sink_whose_files_the_stream_would_read_is_refused"),
+            "_check_unused() _example_file()": Tested(
+                "test_a_delta_table_must_lie_outside_the_source_and_lack_the_next_batch"
+            ),
             "partition_by schema_mode": Tested("test_the_options_of_a_delta_table_apply"),
             "write() _written_id() _publish()": Tested("test_an_error_of_a_run_that_was_taken_over_names_the_takeover"),
             "storage_options": Tested("test_a_bucket_has_each_batch_once_after_a_crash_and_a_race"),
@@ -447,7 +448,8 @@ TABLE = Table(
             "errored_rows": Tested("test_bad_rows_are_left_out_up_to_the_limit_of_each_batch"),
         },
         "StreamSource": {
-            "available() read() _check_partitions() close()": Tested("test_a_source_gets_the_calls_of_its_hooks")
+            "available() read() _check_partitions() close()": Tested("test_a_source_gets_the_calls_of_its_hooks"),
+            "get_name()": Tested("test_a_source_must_name_its_data"),
         },
         "Stream.run": {"until_caught_up": Tested("test_a_position_of_files_in_format_1_continues")},
         "read_stream": {"**options": Tested("test_read_stream_hands_on_its_options_and_the_sink_gets_its_format")},

@@ -36,6 +36,8 @@ class OffsetFeed:
 
     def __init__(self, source: StreamSource, compute: Compute) -> None:
         self.name = self.identity = source.get_name()
+        if not isinstance(self.name, str):
+            raise TypeError(f"{type(source).__name__}.get_name must return a string, not {self.name!r}")
         self._source = source
         self._compute = compute
 

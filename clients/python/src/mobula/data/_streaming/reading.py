@@ -28,6 +28,9 @@ def read_stream(source: StreamSource, **options: Unpack[ComputeOptions]) -> Data
         >>> from mobula import data
         >>> from mobula.data import streaming
         >>> class Letters(streaming.StreamSource):
+        ...     def get_name(self):
+        ...         return "Letters"
+        ...
         ...     def available(self):
         ...         return {"alphabet": range(3)}
         ...

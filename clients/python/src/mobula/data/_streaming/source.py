@@ -10,13 +10,16 @@ from mobula.data._blocks.formats import Batch
 class StreamSource:
     """The base class of sources whose messages have offsets, and can be read again. Give one to `read_stream`.
 
-    A subclass defines `available` and `read`. An exception from either fails the stream, so a source should itself
-    wait for a server that restarts. Tasks get pickled copies of the source.
+    A subclass defines `get_name`, `available` and `read`. An exception from them fails the stream, so a source should
+    itself wait for a server that restarts. Tasks get pickled copies of the source.
 
     Examples:
         >>> from mobula import data
         >>> from mobula.data import streaming
         >>> class Numbers(streaming.StreamSource):
+        ...     def get_name(self):
+        ...         return "Numbers"
+        ...
         ...     def available(self):
         ...         return {"all": range(3)}
         ...
@@ -25,6 +28,13 @@ class StreamSource:
         >>> streaming.Stream(data.read_stream(Numbers()), print, "numbers-position").run(until_caught_up=True)
         {'number': array([0, 1, 2])} 0
     """
+
+    def get_name(self) -> str:
+        """Returns a name for the data, such as its database and its table. A checkpoint refuses any other name."""
+        raise NotImplementedError(
+            f"{type(self).__name__} must define get_name(), and return a name for its data, such as the database and "
+            "the table. That name keeps a stream from continuing at the offsets of other data"
+        )
 
     def available(self) -> Mapping[str, range]:
         """Returns the name of each partition, with the offsets from its oldest message to the end of its messages.
@@ -50,10 +60,6 @@ class StreamSource:
         A partition that is left out starts at its oldest message. By default, all do.
         """
         return {}
-
-    def get_name(self) -> str:
-        """Returns the name of the source, by default that of its class. A checkpoint refuses any other name."""
-        return type(self).__name__
 
     def _check_partitions(self, stored: Collection[str]) -> None:
         """Raises StreamMismatchError if the position names replaced partitions. It is called after `available`."""

@@ -22,6 +22,7 @@ from mobula.data._table_writing import existing_iceberg_table
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
 
+    from mobula._library_api.storage import Store
     from mobula.data._dataset import Dataset
 
 _TASK_BYTES = 64 << 20
@@ -70,6 +71,10 @@ class DeltaSink(ExactlyOnceSink):
         self._partition_by = column_names("partition_by", partition_by or ())
         self._adds_columns = schema_mode == "merge"
         self._options = options
+
+    def _example_file(self) -> tuple[Store, str] | None:
+        store = self._folder.store
+        return None if store is None else (store, f"{self._folder.root}/batch.parquet")
 
     def _written_id(self, batch: BatchInfo) -> int | None:
         return _number(batch).in_delta(self._folder.latest())

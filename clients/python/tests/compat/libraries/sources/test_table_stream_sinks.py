@@ -130,6 +130,17 @@ def test_the_options_of_a_delta_table_apply(tmp_path):
         table.sink(mode="overwrite")
 
 
+def test_a_delta_table_must_lie_outside_the_source_and_lack_the_next_batch(tmp_path):
+    sink = NewDelta(tmp_path).sink()
+    assert sink._example_file()[1].startswith(str(tmp_path))
+    with pytest.raises(ValueError, match="its own output"):
+        streaming.Stream(data.read_new_files(tmp_path, data.read_parquet), sink, tmp_path / "_position")
+    sink.write(rows_of(0), batch(0))
+    sink._check_unused(batch(1))
+    with pytest.raises(streaming.StreamMismatchError, match="old copy"):
+        sink._check_unused(batch(0))
+
+
 def test_a_missing_iceberg_table_is_refused_before_the_stream_starts(tmp_path):
     with pytest.raises(NoSuchTableError, match="IcebergSink needs an existing table"):
         streaming.IcebergSink("shop.sales", Iceberg(tmp_path).catalog_kwargs)
