@@ -118,7 +118,8 @@ func (m *Members) Heartbeat(_ context.Context, r *mobulav1.BeatRequest) (*mobula
 	}) {
 		return nil, status.Errorf(codes.InvalidArgument, "a resource has more than %d devices", accelerator.MaxDevices)
 	}
-	// The record is read under mu. Otherwise the heartbeat could add a member again whose death syncNodes has just read.
+	// The record is read under mu. Otherwise the heartbeat could add a member again whose death syncNodes has just
+	// read.
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	found, err := m.shard.Stale().Get(&mobulav1.RecordKey{Table: mobulav1.Table_TABLE_NODES, Id: who[:]})

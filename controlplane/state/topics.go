@@ -18,7 +18,7 @@ type topicIndexes struct {
 	damagedGroups  tree[struct{}] // group
 }
 
-func (x *topicIndexes) clone() topicIndexes {
+func (x *topicIndexes) cloneTopicIndexes() topicIndexes {
 	return topicIndexes{
 		nodesByKind:    x.nodesByKind.clone(),
 		groupsByNode:   x.groupsByNode.clone(),

@@ -50,7 +50,7 @@ func (s *State) View() *View {
 		journal:    s.journal.clone(),
 
 		checkpoints: s.checkpoints.clone(),
-	}, s.topicIndexes.clone()}
+	}, s.cloneTopicIndexes()}
 	return v
 }
 

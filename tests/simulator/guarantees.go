@@ -10,8 +10,8 @@ import (
 )
 
 // This file restates the table of guarantees in docs/reference/guarantees.md. Its functions return a reason that allows
-// a loss, or "". A reason depends only on what the program and the faults have done. It never depends on the route that a
-// ref or a call has taken.
+// a loss, or "". A reason depends only on what the program and the faults have done. It never depends on the route that
+// a ref or a call has taken.
 
 // commitTime is how long a record may take to be committed in the background, while nothing disturbs the control plane.
 const commitTime = time.Second

@@ -1,5 +1,5 @@
-// Command simulation measures clusters that are too large for one machine's processes. It runs the real node manager up to
-// 4,000 times in one process, beside a real control plane. Only the driver and the workers are simulated: they speak
+// Command simulation measures clusters that are too large for one machine's processes. It runs the real node manager up
+// to 4,000 times in one process, beside a real control plane. Only the driver and the workers are simulated: they speak
 // the session protocol, and sleep instead of working. Links are Unix sockets without TLS, and the control plane keeps
 // its state in memory.
 //
@@ -26,13 +26,14 @@ const cpusPerNode = 8
 
 func main() {
 	var err error
-	if role := os.Getenv(roleVariable); role != "" {
+	switch role := os.Getenv(roleVariable); {
+	case role != "":
 		err = serve(role, os.Args[1:])
-	} else if slices.Contains(os.Args[1:], "lock") {
+	case slices.Contains(os.Args[1:], "lock"):
 		err = measureLock(context.Background())
-	} else if len(os.Args) == 3 && (os.Args[1] == "groups" || os.Args[1] == "wide") {
+	case len(os.Args) == 3 && (os.Args[1] == "groups" || os.Args[1] == "wide"):
 		err = runGroupsAlone(context.Background(), os.Args[1], os.Args[2])
-	} else {
+	default:
 		err = run(context.Background(), sizesOf(sample.Quick()), sample.Record)
 	}
 	if err != nil {
