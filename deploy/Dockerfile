@@ -5,7 +5,7 @@
 # `make image` builds an equivalent image without Docker. Both install deploy/image/packages.txt, and the dependency
 # group "image" of clients/python/pyproject.toml.
 
-FROM golang:1.26-bookworm AS wheels
+FROM golang:1.27-bookworm AS wheels
 RUN apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
 # Debian's pip is too old for dependency groups.
 RUN python3 -m venv /builder && /builder/bin/pip install 'pip>=25.1'

@@ -35,17 +35,17 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 # Wheel platform tags. The binary has no C library, so Linux tags name the oldest that pip accepts and musl's as well;
-# Go 1.26 runs on macOS 12 and newer.
+# Go 1.27 runs on macOS 13 and newer.
 _TAGS = {
     ("linux", "amd64"): "manylinux_2_17_x86_64.manylinux2014_x86_64.musllinux_1_1_x86_64",
     ("linux", "arm64"): "manylinux_2_17_aarch64.manylinux2014_aarch64.musllinux_1_1_aarch64",
-    ("darwin", "amd64"): "macosx_12_0_x86_64",
-    ("darwin", "arm64"): "macosx_12_0_arm64",
+    ("darwin", "amd64"): "macosx_13_0_x86_64",
+    ("darwin", "arm64"): "macosx_13_0_arm64",
 }
 _HOST = (sys.platform, {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine()))
 _SILENCE_S = 3.0
 _NO_GO = """\
-mobula's wheel is built here from source, and its binary needs the Go toolchain (1.26 or newer), which is not on PATH.
+mobula's wheel is built here from source, and its binary needs the Go toolchain (1.27 or newer), which is not on PATH.
 Install Go (https://go.dev/dl), or a wheel for your platform, or set MOBULA_BUILD_BINARY to a mobula binary."""
 
 

@@ -45,12 +45,12 @@ def _linux_wheels(machine: str) -> tuple[Wheel, ...]:
     )
 
 
-# No test can load an extension for macOS, so those wheels have none. Go 1.26 needs macOS 12.
+# No test can load an extension for macOS, so those wheels have none. Go 1.27 needs macOS 13.
 PLATFORMS = (
     Platform("linux", "amd64", "linux-x64", _linux_wheels("x86_64")),
     Platform("linux", "arm64", "linux-arm64", _linux_wheels("aarch64")),
-    Platform("darwin", "amd64", "darwin-x64", (Wheel("macosx_12_0_x86_64"),)),
-    Platform("darwin", "arm64", "darwin-arm64", (Wheel("macosx_12_0_arm64"),)),
+    Platform("darwin", "amd64", "darwin-x64", (Wheel("macosx_13_0_x86_64"),)),
+    Platform("darwin", "arm64", "darwin-arm64", (Wheel("macosx_13_0_arm64"),)),
 )
 
 PROGRAMS = ("./cmd/mobula", "./codegen/cmd/mobula-gen")
