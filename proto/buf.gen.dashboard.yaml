@@ -11,6 +11,7 @@ inputs:
 plugins:
   - local: clients/typescript/node_modules/.bin/protoc-gen-es
     out: services/dashboard/web/src/gen
+    include_imports: true
     opt:
       - target=dts
       - json_types=true

@@ -283,10 +283,13 @@ export function findProgram(): string {
   });
 }
 
-/** Throws if this version of Node.js is too old for the package. */
+/**
+ * Throws if the package cannot run on this version of Node.js. Programs that still use versions 20 to 25 are not
+ * refused.
+ */
 export function checkVersion(version: string): void {
   if (Number.parseInt(version.replace(/^v/, ""), 10) >= 20) return;
-  throw new MobulaError("INVALID_ARGUMENT", `Mobula needs Node.js 20 or newer, and this is ${version}`, {
+  throw new MobulaError("INVALID_ARGUMENT", `Mobula needs Node.js 26 or newer, and this is ${version}`, {
     hint: "install a newer one, and run the program with it",
   });
 }

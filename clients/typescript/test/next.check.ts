@@ -17,7 +17,7 @@ const DEPENDENCIES = {
   react: "19",
   "react-dom": "19",
   typescript: "5",
-  "@types/node": "20",
+  "@types/node": "26",
   "@types/react": "19",
 };
 

@@ -99,7 +99,7 @@ test(
 test("a Node.js that is too old is refused with its version", () => {
   assert.throws(() => checkVersion("v18.20.4"), {
     code: "INVALID_ARGUMENT",
-    message: /needs Node.js 20 or newer, and this is v18\.20\.4/,
+    message: /needs Node.js 26 or newer, and this is v18\.20\.4/,
   });
   checkVersion("v20.0.0");
 });
