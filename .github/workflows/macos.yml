@@ -26,10 +26,10 @@ jobs:
           go-version-file: go.mod # This action also caches Go's modules and compiled packages.
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13" # The runner of the stages uses os.waitid, which earlier versions lack on macOS.
+          python-version-file: .python-version
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
       - name: Install the GNU tools that .ci/run needs
         run: |
           brew install bash coreutils flock gnu-tar make

@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     container:
-      image: golang:1.26-bookworm # It has Python 3.11, which a release needs.
+      image: golang:1.27-bookworm # It has Python 3.11, which a release needs.
     steps:
       - uses: actions/checkout@v6
         with:

@@ -24,7 +24,7 @@
 
 # Delve refuses programs of a later Go version than its own.
 .bin/dlv.built:
-	@$(call conda-program,dlv,delve=1.26)
+	@$(FAST_GO) tools/cached.sh dlv '' 'GOBIN="$$PREFIX" go install github.com/go-delve/delve/cmd/dlv@v1.28.0'
 
 # aiobotocore needs python-dateutil 2.
 .venv-storage/dependencies: $(PYTHON_LOCK) | .bin/uv.built
@@ -35,15 +35,6 @@ node-test-%: python typescript go-actors ## Run the quick tests of the TypeScrip
 	@tools/cached.sh node-$* '' 'micromamba create --quiet --yes --prefix "$$PREFIX/node-$*" --channel conda-forge nodejs=$*'
 	@export PATH="$(CURDIR)/.bin/node-$*/bin:$$PATH"; echo "==> node --test: $$(node --version)"; \
 	$(NODE_TEST) $(NODE_OFFLINE) npm --prefix clients/typescript run --silent test
-
-# go.mod names the oldest version of Go that Mobula supports. Go downloads this one as a module.
-NEWEST_GO := go1.27.5
-
-.PHONY: newest-go-test
-newest-go-test: $(GO_TEST_NEEDS) ## Run the quick tests of the Go client, and 200 seeds of the simulator, with the newest Go.
-	@export GOTOOLCHAIN=$(NEWEST_GO); echo "==> go test: $$(go version)"; $(GO_TEST) ./clients/go/... ./tests/simulator/seeded/...
-	@GOTOOLCHAIN=$(NEWEST_GO) $(MAKE) simulator-build
-	@cd tests/simulator && ../../$(SIMULATOR) -test.run '^(TestSeeds|TestASeedReplaysExactly)$$' -seeds 200
 
 .PHONY: macos-check
 macos-check: python ## Vet the Go code, and check the types of the Python client, as they are on macOS.
@@ -168,7 +159,7 @@ library-types: $(GO_TEST_NEEDS) ## Send the types of Kubernetes, gonum and decim
 	@$(GO_LONG_TEST) -tags libraries -run TestTypesOfRealLibrariesArrive ./tests/languages
 
 .PHONY: debugger-test
-debugger-test: python .bin/gotestsum.built .bin/dlv.built ## Stop Delve in a replayed task. It needs micromamba.
+debugger-test: python .bin/gotestsum.built .bin/dlv.built ## Stop Delve in a replayed task.
 	@$(GO_LONG_TEST) -run TestDelve ./tests/replay -delve "$(CURDIR)/.bin/dlv"
 
 .PHONY: collector-test

@@ -5,7 +5,7 @@
 #
 # Several stages run at the same time after `make setup`. So no target here may write a file that is already up to date.
 
-UV_VERSION := 0.13.15
+UV_VERSION := 0.14.1
 RAY_VERSION := $(shell cat clients/python/tests/compat/ray-version.txt 2>/dev/null)
 WEB := services/dashboard/web
 
@@ -112,6 +112,8 @@ locked-environment = $(call python-environment,tools/python-pins.sh $(1),--no-de
 .venv-docs/dependencies: $(PYTHON_LOCK) | .bin/uv.built
 	$(call locked-environment,docs)
 
+# The extension runs on no Python that is older than its headers.
+.venv-release/dependencies: private PYTHON := python3.11
 .venv-release/dependencies: $(PYTHON_LOCK) | .bin/uv.built
 	$(call locked-environment,release)
 
@@ -123,7 +125,8 @@ test-pins = tools/python-pins.sh test | grep -E '^($(1))=='
 .venv-sources/dependencies: clients/python/tests/compat/libraries/sources/requirements.txt $(PYTHON_LOCK) | .bin/uv.built
 	$(call python-environment,tools/python-pins.sh test,-r $<)
 
-# torch 2.2 needs NumPy 1.
+# torch 2.2 needs NumPy 1, and neither has a build for a recent Python.
+.venv-torch-%/dependencies: private PYTHON := python3.11
 .PRECIOUS: .venv-torch-%/dependencies
 .venv-torch-%/dependencies: $(PYTHON_LOCK) | .bin/uv.built
 	$(call python-environment,$(call test-pins,cloudpickle|editables|hatchling|protobuf|psutil|pytest.*), \

@@ -99,8 +99,9 @@ install-test: python ## Run the basic conformance tests against the wheel in a p
 	@$(call pytest-in,.venv) -n 2 --dist loadfile tests/installed
 
 .PHONY: conda-test
-conda-test: python ## Run a smoke test on a Python from conda-forge, if micromamba is installed.
-	@tools/conda-test.sh smoke 3.14 $(PYTEST) $(PYTHON_PATHS)
+conda-test: python ## Run a smoke test on the oldest and the newest Python from conda-forge, if micromamba is installed.
+	@tools/conda-test.sh smoke 3.11 $(PYTEST) $(PYTHON_PATHS)
+	@tools/conda-test.sh smoke 3.15 $(PYTEST) $(PYTHON_PATHS)
 
 .PHONY: portable-build
 portable-build:

@@ -1,5 +1,5 @@
 name: Set up
-description: Installs the programs that .ci/run needs in a container of golang:1.26-bookworm.
+description: Installs the programs that .ci/run needs in a container of golang:1.27-bookworm.
 runs:
   using: composite
   steps:
@@ -10,7 +10,11 @@ runs:
         apt-get install -qq --yes bzip2 python-is-python3 python3-dev python3-pip python3-venv zstd
     - uses: actions/setup-node@v6
       with:
-        node-version: 24
+        node-version: 26
     - uses: mamba-org/setup-micromamba@v3
       with:
         init-shell: none
+    - shell: bash
+      run: |
+        micromamba create --quiet --yes --prefix /opt/python --channel conda-forge "python=$(cat .python-version)" pip
+        echo /opt/python/bin >>"$GITHUB_PATH"

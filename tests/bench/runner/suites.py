@@ -17,6 +17,8 @@ WITH_KAFKA = f"{WITH_HOSTS}:{ROOT / 'clients/python/tests/compat/libraries/kafka
 """The PYTHONPATH of a program that starts a Kafka broker."""
 RAY_DATA = {"RAY_DEFAULT_OBJECT_STORE_MEMORY_PROPORTION": "0.5"}
 """Ray Data's documentation recommends half of the memory for the object store. The default is 0.3."""
+MONARCH = ["torchmonarch"] if sys.version_info < (3, 14) else []
+"""Monarch has no build for later versions of Python."""
 
 
 def script(system: str, call: str, rounds: int = 1, **variables: str) -> Step:
@@ -71,7 +73,7 @@ def ai() -> list[Step]:
         *(script(system, call) for call in every for system in ("Mobula", "Ray")),
         script("Ray, zero-copy", f"{torch} weights writes", RAY_ENABLE_ZERO_COPY_TORCH_TENSORS="1"),
         *(script("Frisky", call) for call in (f"{torch} weights writes tensors", f"{plain} dataclass")),
-        *(script("Monarch", call) for call in (f"{torch} actors", f"{plain} calls")),
+        *(script("Monarch", call) for call in (f"{torch} actors", f"{plain} calls") if MONARCH),
     ]
 
 
@@ -157,7 +159,7 @@ def scaling() -> list[Step]:
 
 SUITES = {
     "workloads": Suite(workloads(), ["ray", "distributed", "frisky"], [go_build("workloads"), "make portable-build"]),
-    "ai": Suite([*ai(), *large_values()], ["ray", "frisky", "torchmonarch", "torch", "numpy", "pandas", "pyarrow"]),
+    "ai": Suite([*ai(), *large_values()], ["ray", "frisky", *MONARCH, "torch", "numpy", "pandas", "pyarrow"]),
     "python": Suite(
         [
             script(system, f"python/measure.py {call}")
