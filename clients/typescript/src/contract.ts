@@ -56,7 +56,7 @@ export class Contract {
   /** Returns the lines that concern a function: its own, and those of the types that it mentions. */
   concerning(name: string): string {
     const found = new Set<string>();
-    for (const left = [name]; left.length > 0; ) {
+    for (const left = [name]; left.length > 0;) {
       const next = left.pop() ?? "";
       const line = this.#lines.get(next);
       // a field may be called as a function is

@@ -25,7 +25,7 @@ export class Frames {
   constructor(socket: Socket, handle: (kind: FrameKind, payload: Uint8Array) => void, end: (reason: string) => void) {
     this.#socket = socket;
     let failed = "the other side closed it";
-    socket.on("data", (data) => {
+    socket.on("data", (data: Buffer) => {
       try {
         this.#take(data, handle);
       } catch (error) {
@@ -92,7 +92,7 @@ export class Frames {
     if (this.#length < this.#needed) return;
     const all = this.#in.length === 1 ? data : Buffer.concat(this.#in);
     let at = 0;
-    for (this.#needed = HEADER; all.length - at >= HEADER; ) {
+    for (this.#needed = HEADER; all.length - at >= HEADER;) {
       const size = all.readUInt32LE(at);
       if (size > PAYLOAD_BYTES) throw new MobulaError("INTERNAL", `it has ${size} bytes`);
       this.#needed = HEADER + size;

@@ -39,7 +39,7 @@ export class SharedMemory {
       }
       const fd = await file;
       const block = Buffer.allocUnsafeSlow(size);
-      for (let at = 0; at < size; ) {
+      for (let at = 0; at < size;) {
         const { bytesRead } = await promisify(read)(fd, block, at, Math.min(size - at, CALL_BYTES), offset + at);
         if (bytesRead === 0) throw new Error("the segment is shorter than the value");
         at += bytesRead;
@@ -60,7 +60,7 @@ export class SharedMemory {
       const fd = await promisify(open)(`/proc/${this.#pid}/fd/${nodeFd}`, "r+");
       try {
         for (const { at, data } of parts) {
-          for (let done = 0; done < data.length; ) {
+          for (let done = 0; done < data.length;) {
             const { bytesWritten } = await promisify(write)(
               fd,
               data,

@@ -60,7 +60,7 @@ export class Transfers {
       request(WRITE, { segment: 0, offset: 0, size }),
       options,
       (socket) => {
-        socket.on("data", (data) => answer.push(data));
+        socket.on("data", (data: Buffer) => answer.push(data));
         let written = 0;
         socket.cork();
         for (const { at, data } of parts) {
@@ -90,7 +90,7 @@ export class Transfers {
     const stored = Buffer.allocUnsafeSlow(block.size);
     let filled = 0;
     const why = await this.#transfer(this.#downloads, request(READ, block), options, (socket) => {
-      socket.on("data", (data) => {
+      socket.on("data", (data: Buffer) => {
         filled += data.copy(stored, filled);
       });
       return () => socket.destroy();

@@ -116,7 +116,7 @@ export interface Outcome {
 
 export function decodeResult(payload: Uint8Array): Outcome {
   const result: Outcome = { sequence: 0, index: 0, objectId: NOTHING, value: NOTHING };
-  for (const message = new Reader(payload); message.next(); ) {
+  for (const message = new Reader(payload); message.next();) {
     if (message.field === 1) result.sequence = message.number;
     else if (message.field === 2) result.index = message.number;
     else if (message.field === 3) result.objectId = message.bytes;
@@ -137,7 +137,7 @@ export interface Value {
 
 export function decodeValue(payload: Uint8Array): Value {
   const value: Value = { format: 0, meta: NOTHING, buffers: [], refs: NOTHING, block: undefined };
-  for (const message = new Reader(payload); message.next(); ) {
+  for (const message = new Reader(payload); message.next();) {
     if (message.field === 1) value.format = message.number;
     else if (message.field === 2) value.meta = message.bytes;
     else if (message.field === 3) value.buffers.push(message.bytes);
@@ -149,7 +149,7 @@ export function decodeValue(payload: Uint8Array): Value {
 
 function decodeBlock(payload: Uint8Array): { segment: number; offset: number; size: number } {
   const block = { segment: 0, offset: 0, size: 0 };
-  for (const message = new Reader(payload); message.next(); ) {
+  for (const message = new Reader(payload); message.next();) {
     if (message.field === 1) block.segment = message.number;
     else if (message.field === 2) block.offset = message.number;
     else if (message.field === 3) block.size = message.number;

@@ -21,9 +21,9 @@ test("the lowest version of each dependency works", LONG, (t) =>
   useBeside(t, [...lowest, "typescript@5.0.2", "@types/node@20.11.0"]),
 );
 
-for (const major of [5, 6, 7]) {
-  test(`the newest versions work with TypeScript ${major}`, LONG, (t) =>
-    useBeside(t, [...newest, `typescript@${major}`, "@types/node@20"]),
+for (const version of ["5", "6", "7.0", "7"]) {
+  test(`the newest versions work with TypeScript ${version}`, LONG, (t) =>
+    useBeside(t, [...newest, `typescript@${version}`, "@types/node@20"]),
   );
 }
 

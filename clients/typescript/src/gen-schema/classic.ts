@@ -2,7 +2,7 @@
 // newer API that the generator uses.
 import { dirname } from "node:path";
 
-import type { Project } from "typescript/unstable/sync";
+import type { Project } from "typescript/sync";
 
 import type { Compiler } from "./compiler.js";
 import type { Flags } from "./types.js";

@@ -1,6 +1,6 @@
 // Finds the codecs that a module can rely on: those that it declares at its top level, and those of the modules that it
 // imports.
-import type { Project, Type as TsType } from "typescript/unstable/sync";
+import type { Project, Type as TsType } from "typescript/sync";
 
 /** A call of `codec`. */
 export interface FoundCodec {

@@ -1,7 +1,7 @@
 import type { ChildProcess } from "node:child_process";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 
-import type { API, Project } from "typescript/unstable/sync";
+import type { API, Project } from "typescript/sync";
 
 import { type ClassicApi, classicCompiler } from "./classic.js";
 import type { Flags } from "./types.js";
@@ -14,9 +14,9 @@ export interface Compiler {
   close(): void;
 }
 
-/** What the compiler's API calls differently from 7.1 on. */
-interface Later {
-  createSnapshot: API["updateSnapshot"];
+/** What the compiler's API calls differently in 7.0. */
+interface Earlier {
+  updateSnapshot: API["createSnapshot"];
 }
 
 /** Loads the compiler, which is an optional peer. Returns a message if it is missing or has an unsupported version. */
@@ -35,7 +35,7 @@ export async function loadCompiler(): Promise<Compiler | string> {
  * Starts the compiler's process, and makes the API end it with SIGKILL.
  * That process shares our standard error, and sometimes prints "context canceled" after the usual SIGTERM.
  */
-function startApi(ts: typeof import("typescript/unstable/sync")): API {
+function startApi(ts: typeof import("typescript/sync")): API {
   function endSilently(message: unknown): void {
     const child = (message as { process: ChildProcess }).process;
     child.kill = child.kill.bind(child, "SIGKILL");
@@ -48,12 +48,11 @@ function startApi(ts: typeof import("typescript/unstable/sync")): API {
   }
 }
 
-function nativeCompiler(ts: typeof import("typescript/unstable/sync")): Compiler {
+function nativeCompiler(ts: typeof import("typescript/sync")): Compiler {
   const api = startApi(ts);
   function open(path: string): Project | undefined {
     const opened = { openFiles: [path] };
-    const snapshot =
-      "createSnapshot" in api ? (api as unknown as Later).createSnapshot(opened) : api.updateSnapshot(opened);
+    const snapshot = "createSnapshot" in api ? api.createSnapshot(opened) : (api as Earlier).updateSnapshot(opened);
     return snapshot.getDefaultProjectForFile(path);
   }
   return { flags: ts, open, close: () => api.close() };

@@ -1,6 +1,6 @@
 import { dirname, relative, resolve } from "node:path";
 
-import type { Checker, Project, Signature, Type as TsType } from "typescript/unstable/sync";
+import type { Checker, Project, Signature, Type as TsType } from "typescript/sync";
 
 import { NUMBERS } from "../gen/options.js";
 import { findCodecs } from "./codecs.js";
@@ -194,7 +194,7 @@ export class Module {
     for (const symbol of signature.getParameters()) {
       const node = symbol.valueDeclaration?.resolve() as unknown as Node | undefined;
       const variadic = node?.dotDotDotToken !== undefined;
-      let type = checker.getTypeOfSymbol(symbol);
+      let type: TsType | undefined = checker.getTypeOfSymbol(symbol);
       if (variadic && type?.isTypeReference()) type = checker.getTypeArguments(type)[0];
       const converted = this.#typed(
         node ?? at,

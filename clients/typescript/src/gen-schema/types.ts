@@ -1,11 +1,11 @@
-import type { Checker, Symbol as Sym, Type as TsType } from "typescript/unstable/sync";
+import type { Checker, Symbol as Sym, Type as TsType } from "typescript/sync";
 
 import type { CodecOf, FoundCodec } from "./codecs.js";
 import { Refusal } from "./problems.js";
 import { compact, type Definition, type Field, type Type } from "./schema.js";
 
 /** The compiler's flags, which it has when it is there. */
-export type Flags = Pick<typeof import("typescript/unstable/sync"), "SignatureKind" | "SymbolFlags" | "TypeFlags">;
+export type Flags = Pick<typeof import("typescript/sync"), "SignatureKind" | "SymbolFlags" | "TypeFlags">;
 
 const number = (kind: "INT" | "UINT" | "FLOAT", bits: number): Type => ({ kind: `KIND_${kind}`, bits });
 const vector = (element: Type): Type => ({ kind: "KIND_TENSOR", element, rank: 1 });

@@ -61,7 +61,7 @@ export function decodeExecute(payload: Uint8Array): Execute {
     needsPermit: false,
     reportStart: false,
   };
-  for (const message = new Reader(payload); message.next(); ) {
+  for (const message = new Reader(payload); message.next();) {
     if (message.field === 1) execute.task = message.encoded;
     else if (message.field === 2) execute.lane = message.number;
     else if (message.field === 3) execute.template = message.number;
@@ -87,7 +87,7 @@ export function decodeExecute(payload: Uint8Array): Execute {
 
 function decodeResolved(payload: Uint8Array): Resolved {
   const resolved: Resolved = { position: 0, value: NOTHING, objectId: NOTHING };
-  for (const message = new Reader(payload); message.next(); ) {
+  for (const message = new Reader(payload); message.next();) {
     if (message.field === 1) resolved.position = message.number;
     else if (message.field === 2) resolved.value = message.bytes;
     else if (message.field === 3) resolved.objectId = message.bytes;
@@ -172,7 +172,7 @@ export function encodeRevoked(lane: number, returned: readonly TaskNumber[]): Ui
 /** Decodes a CancelTask frame: the task's number, the reason, and whether another attempt has won. */
 export function decodeCancelTask(payload: Uint8Array): { task: TaskNumber; reason: string; superseded: boolean } {
   const cancel = { task: NOTHING, reason: "", superseded: false };
-  for (const message = new Reader(payload); message.next(); ) {
+  for (const message = new Reader(payload); message.next();) {
     if (message.field === 1) cancel.task = message.encoded;
     else if (message.field === 2) cancel.reason = message.text;
     else if (message.field === 3) cancel.superseded = message.number !== 0;

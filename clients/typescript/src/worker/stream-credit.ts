@@ -85,7 +85,7 @@ export class StreamCredit {
  */
 export function decodeConsumed(payload: Uint8Array): { task: Uint8Array; items: number } {
   const consumed = { task: payload.subarray(0, 0), items: 0 };
-  for (const message = new Reader(payload); message.next(); ) {
+  for (const message = new Reader(payload); message.next();) {
     if (message.field === 2) consumed.items = message.number;
     else if (message.field === 3) consumed.task = message.encoded;
   }

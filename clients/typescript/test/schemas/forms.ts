@@ -9,9 +9,7 @@ interface Circle {
 
 /** What can be drawn. */
 type Shape =
-  | Circle
-  | { readonly shapeType: "shape group"; readonly parts: readonly Shape[] }
-  | { readonly shapeType: "empty" };
+  Circle | { readonly shapeType: "shape group"; readonly parts: readonly Shape[] } | { readonly shapeType: "empty" };
 
 type Outcome = { readonly ok: true; readonly price: Money } | { readonly ok: false; readonly help?: URL };
 

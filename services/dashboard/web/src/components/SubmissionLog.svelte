@@ -30,7 +30,7 @@ let box = $state<HTMLElement>();
 
 /** The server holds a request until there is output, so a slow answer is not an outage, as it is for `poll`. */
 async function follow(signal: AbortSignal): Promise<void> {
-  for (let offset = 0; !signal.aborted; ) {
+  for (let offset = 0; !signal.aborted;) {
     const page = await api<Page>(`jobs/${encodeURIComponent(id)}/logs/page?offset=${offset}`, undefined, signal).catch(
       () => undefined,
     );

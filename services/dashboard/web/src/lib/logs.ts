@@ -22,7 +22,7 @@ export async function downloadSearch(source: Source, search: SearchLogsRequestJs
   const missing = new Set<string>();
   let bytes = 0;
   let cursor = "";
-  for (let more = true; more && bytes < DOWNLOAD_BYTES; ) {
+  for (let more = true; more && bytes < DOWNLOAD_BYTES;) {
     const answer = await source.call("SearchLogs", { ...search, limit: 10_000, cursor });
     const part = (answer.lines ?? []).map(
       (line) =>
@@ -44,7 +44,7 @@ export async function downloadFile(source: Source, { name = "", nodeId = "" }: L
   const parts: Uint8Array<ArrayBuffer>[] = [];
   let bytes = 0;
   let offset = "0";
-  for (let more = true; more && bytes < DOWNLOAD_BYTES; ) {
+  for (let more = true; more && bytes < DOWNLOAD_BYTES;) {
     const answer = await source.call("ReadLog", { ...CLUSTER, name, nodeId, offset });
     parts.push(bytesOf(answer.data));
     bytes += parts.at(-1)?.length ?? 0;
