@@ -102,6 +102,21 @@ func TestATaskThatSucceedsBeforeItIsCancelledHasSucceeded(t *testing.T) {
 	}
 }
 
+func TestASecondStopEndsATaskThatAwaitsItsCommit(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, scheduler.Shared)
+	f := w.submit(&w.function, 0)
+	p, r := w.begun()
+	w.stop(f, false)
+	delete(p.at, r.number)
+	w.l.Returned(&f.Task, 1e5, w.now)
+	w.l.Routing().AwaitsCommit(&f.Task)
+	w.stop(f, false)
+	if f.outcome.GetKind() != mobulav1.ErrorKind_ERROR_KIND_CANCELLED || !f.HasRunHere() {
+		t.Errorf("it ends with %v, and has run: %v", f.outcome, f.HasRunHere())
+	}
+}
+
 func TestAnActorThatIsKilledWhileItRestartsStaysDead(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, scheduler.Shared)

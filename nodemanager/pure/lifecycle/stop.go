@@ -9,20 +9,22 @@ import (
 // executor returns it or its grace period expires. With force, the executor is killed if it runs the task.
 func (l *Machine) Stop(t *Task, e *mobulav1.ErrorValue, force bool, now int64) {
 	l.now = now
-	if t.phase == done || t.Stopped() != nil && !force {
+	if t.phase == done {
+		return
+	}
+	// This includes a task that has succeeded in spite of an earlier Stop, and awaits its commit.
+	if t.executor == nil && t.Sched.State() != scheduler.Dispatched {
+		l.Fail(t, t.stoppedError(e), now)
+		return
+	}
+	if t.Stopped() != nil && !force {
 		return
 	}
 	outcome := t.stoppedError(e)
-	if t.executor == nil {
-		if t.Sched.State() == scheduler.Dispatched {
-			// The scheduler's Dispatch effect is still pending, so Dispatched fails the task.
-			l.extra(t).stopped = outcome
-			return
-		}
-		l.Fail(t, outcome, now)
-		return
-	}
 	l.extra(t).stopped = outcome
+	if t.executor == nil {
+		return // The scheduler's Dispatch effect is still pending, so Dispatched fails the task.
+	}
 	t.retries = 0
 	if t.executor.remote {
 		// The remote node reports the outcome.
