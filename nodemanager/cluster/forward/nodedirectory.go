@@ -77,6 +77,9 @@ func (nd *NodeDirectory) isAlive(node id.Node) bool {
 	return nd.records[node].GetStatus() == mobulav1.NodeStatus_NODE_STATUS_ALIVE
 }
 
+// isAccelerated reports whether this node has accelerators.
+func (nd *NodeDirectory) isAccelerated() bool { return nd.accelerated }
+
 // mayPreferPlain reports whether this node has accelerators, and other nodes may have none.
 func (nd *NodeDirectory) mayPreferPlain() bool {
 	return nd.accelerated && (len(nd.plain) > 0 || !nd.watch.Holds(topic.PlainNodes))

@@ -93,7 +93,7 @@ func (rf *roomFinder) preferredPeer(t *kernel.Task, since int64) (l *kernel.Link
 			return nil, true
 		}
 	}
-	if !rf.nodes.accelerated || tmpl.Class.Queued() > 0 || hasLargeLocalArgs(t) {
+	if !rf.nodes.isAccelerated() || tmpl.Class.Queued() > 0 || hasLargeLocalArgs(t) {
 		return nil, false
 	}
 	return rf.plainPeer(tmpl, since)

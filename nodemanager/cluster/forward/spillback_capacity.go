@@ -222,7 +222,7 @@ func (sb *Spillback) ReportCapacity(s *kernel.Session, t *kernel.Template, asked
 	if total, concurrent := o.capacityFor(t, sb.Sched, sb.Loop.Now()); asked || total != o.reported ||
 		concurrent != o.concurrent {
 		m := withStandby(t, o.report(total, concurrent), sb.Sched, sb.Loop.Now())
-		m.HasAccelerators = sb.nodes.accelerated
+		m.HasAccelerators = sb.nodes.isAccelerated()
 		sb.Loop.Send(s, mobulav1.FrameKind_FRAME_KIND_VACANCY, m)
 	}
 }
