@@ -84,7 +84,7 @@ func environment(tmp string) []string {
 	})
 	flags := "GOFLAGS=" + os.Getenv("GOFLAGS") + " -ldflags=-w"
 	return append(env, flags, "GOWORK=off", "GOPROXY=off", "GOTOOLCHAIN=local", "TMPDIR="+tmp,
-		"XDG_RUNTIME_DIR="+tmp)
+		"XDG_RUNTIME_DIR="+tmp, "NODE_DISABLE_COMPILE_CACHE=1") // npm would keep that cache in TMPDIR.
 }
 
 // close checks what is left, and removes it.
