@@ -197,6 +197,8 @@ def _note_copies(sent: Copies, given: Mapping[str, Any], resolved: Mapping[str, 
     """Notes which of this driver's directories each snapshot stands for."""
     from mobula._program import submission
 
+    sources: list[Any]
+    uris: list[Any]
     sources, uris = ([env.get("working_dir"), *env.get("py_modules", ())] for env in (given, resolved))
     for module, (source, uri) in enumerate(zip(sources, uris, strict=True), -1):
         if source == uri:

@@ -11,7 +11,7 @@ import pickle
 import threading
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 from weakref import WeakValueDictionary
 
 from mobula._values.class_state import ClassState, SharedStateError
@@ -117,10 +117,8 @@ def loaded_by(loader: Callable[[bytes], Any]) -> Iterator[None]:
 
 def load_class(data: bytes) -> type:
     """Returns the class of a pickle. As with cloudpickle, an existing class gets the attributes that the pickle has."""
-    cls: type
     if (loader := _loader.get()) is not None:
-        cls = loader(data)
-        return cls
+        return cast(type, loader(data))
     entry = _by_data.get(data)
     if entry is not None and entry.is_current():
         return entry.cls
@@ -134,7 +132,7 @@ def load_class(data: bytes) -> type:
         # the other thread may have loaded another version of the class
         if entry is not None and load not in _disturbed:
             _remember(entry)
-        return cls
+        return cast(type, cls)
     finally:
         _loading.pop(load, None)
         _disturbed.discard(load)

@@ -15,7 +15,13 @@ from mobula.rl._types import AgentID, PolicyID, ResultDict, State
 Key: TypeAlias = str | tuple[str, ...]
 
 _SUMMARIES: dict[str, Callable[[Any], Any]] = {"mean": fmean, "min": min, "max": max}
-_REDUCTIONS = _SUMMARIES | {"sum": sum, "lifetime_sum": sum, "item": lambda values: values[-1], "item_series": list}
+_REDUCTIONS: dict[str, Callable[[Any], Any]] = {
+    **_SUMMARIES,
+    "sum": sum,
+    "lifetime_sum": sum,
+    "item": lambda values: values[-1],
+    "item_series": list,
+}
 
 
 class _Series(NamedTuple):

@@ -425,7 +425,7 @@ def _import_numpy() -> bool:
         import numpy
     except ImportError:
         return False
-    found = {number: numpy.dtype(d[1]) for number, d in forms.DTYPES.items() if d[1]}
+    found: dict[int, Any] = {number: numpy.dtype(d[1]) for number, d in forms.DTYPES.items() if d[1]}
     try:
         bfloat16 = importlib.import_module("ml_dtypes").bfloat16
     except ImportError:

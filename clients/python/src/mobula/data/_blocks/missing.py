@@ -20,7 +20,7 @@ NAN = 0b1010101010
 
 def _bits(values: Array, mark: int) -> tuple[Array, Any]:
     """Returns the bits of floats, and those of the NaN with a mark."""
-    unsigned = np.dtype(f"u{values.itemsize}")
+    unsigned: np.dtype[Any] = np.dtype(f"u{values.itemsize}")
     layout = np.finfo(values.dtype)
     return values.view(unsigned), unsigned.type(
         (((1 << layout.nexp) - 1) << layout.nmant) | (mark << (layout.nmant - 10))

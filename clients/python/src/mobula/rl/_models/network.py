@@ -156,6 +156,11 @@ def _dense(inputs: int, sizes: Sequence[int], activation: str | None) -> list[La
     return [Layer(widths[i], widths[i + 1], _activation(activation)) for i in range(len(sizes))]
 
 
+def _pair(size: int | Sequence[int]) -> tuple[int, ...]:
+    """Returns a size for each side of an image."""
+    return tuple(np.broadcast_to(size, 2).tolist())
+
+
 def _convolutions(image: Sequence[int], filters: Sequence[Sequence[int]], activation: str | None) -> list[Layer]:
     """Returns convolutions, each padded by half its kernel, and a dense layer that reads the last."""
     *sides, channels = image
@@ -163,7 +168,7 @@ def _convolutions(image: Sequence[int], filters: Sequence[Sequence[int]], activa
     for described in filters:
         if len(described) != 3:
             raise ValueError(f"each entry of conv_filters must be [channels, kernel, stride], not {described!r}")
-        kernel, stride = (tuple(np.broadcast_to(size, 2).tolist()) for size in described[1:])
+        kernel, stride = (_pair(size) for size in described[1:])
         layers.append(Layer(channels, described[0], _activation(activation), kernel=kernel, stride=stride))
         channels = described[0]
         sides = [(side - k % 2) // s + 1 for side, k, s in zip(sides, kernel, stride, strict=True)]
