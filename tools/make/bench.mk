@@ -23,7 +23,7 @@ bench-network: python $(NETWORK_VENV)/built ## Measure transfers between test ho
 
 .PHONY: results-test
 results-test: .venv/dependencies ## Test the benchmark runner, and that the result pages and the README match the recorded results.
-	@cd tests/bench && ../../.venv/bin/python $(PYTEST) -p no:asyncio runner
+	@cd tests/bench && "$(CURDIR)/.venv/bin/python" $(PYTEST) -p no:asyncio runner
 
 # Without bytecode, the first system to import a package would pay for compiling it.
 .venv-bench/dependencies: tests/bench/requirements.txt clients/python/pyproject.toml $(PYTHON_LOCK) | .bin/uv.built

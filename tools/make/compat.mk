@@ -124,12 +124,12 @@ ray-scan: python .venv-libraries/built .venv-bench/built ## Download the package
 	@rm -rf .bin/rayscan
 	@.venv/bin/python -m pip download --quiet --no-deps --only-binary :all: --python-version 3.12 --ignore-requires-python \
 	  --dest .bin/rayscan --requirement tools/rayscan/packages.txt
-	@cd tools/rayscan && $(WITH_BINARY) ../../.venv-libraries/bin/python -m rayscan ../../.bin/rayscan \
+	@cd tools/rayscan && $(WITH_BINARY) "$(CURDIR)/.venv-libraries/bin/python" -m rayscan ../../.bin/rayscan \
 	  --ray-python "$(CURDIR)/.venv-bench/bin/python"
 
 .PHONY: ray-scan-test
 ray-scan-test: python .venv-libraries/built ## Test the scanner, and check the names that it has stored.
-	@cd tools/rayscan && $(WITH_BINARY) ../../.venv-libraries/bin/python $(PYTEST) -p no:asyncio
+	@cd tools/rayscan && $(WITH_BINARY) "$(CURDIR)/.venv-libraries/bin/python" $(PYTEST) -p no:asyncio
 
 .PHONY: ray-clients-test
 ray-clients-test: python $(RAY_NEEDS) ## Drive a node's HTTP port with Ray's own clients. RAY_PYTHON=PATH uses an installed Ray.
@@ -142,7 +142,7 @@ ray-conformance: $(RAY_NEEDS) ## Run the conformance suite on real Ray.
 .PHONY: kubernetes-test
 kubernetes-test: override IMAGE := mobula:dev
 kubernetes-test: image ## Run the image on a real Kubernetes with KubeRay, in namespaces of its own. It needs root and micromamba.
-	@cd tests/compat/kubernetes && ../../../.venv/bin/python -m harness run ../../../.venv/bin/python $(PYTEST)
+	@cd tests/compat/kubernetes && "$(CURDIR)/.venv/bin/python" -m harness run "$(CURDIR)/.venv/bin/python" $(PYTEST)
 
 .PHONY: slurm-test
 slurm-test: python .bin/slurm.built ## Run batch scripts on a real Slurm with two nodes, in namespaces of its own. It needs root and Debian.

@@ -49,7 +49,7 @@ simulation: .bin/gotestsum.built ## Simulate SEEDS control planes with faults, f
 
 .PHONY: scenarios
 scenarios: python typescript ## Run the failure scenarios, and write clients/python/tests/scenarios/README.md.
-	@cd clients/python && $(ALONE) $(WITH_BINARY) ../../.venv/bin/python -m tests.scenarios.report
+	@cd clients/python && $(ALONE) $(WITH_BINARY) "$(CURDIR)/.venv/bin/python" -m tests.scenarios.report
 
 .PHONY: hosts-test
 hosts-test: python typescript .venv-libraries/built .bin/pixi.built ## Run the tests on separate hosts, with their own disks, names and networks. It needs root.
@@ -86,4 +86,4 @@ deploy-test: build .bin/gotestsum.built .bin/deploy.built ## Check the systemd u
 
 .PHONY: release-test
 release-test: release .venv/dependencies ## Build a release, inspect its packages, and install those for this machine outside the checkout.
-	@cd tools/release && ../../.venv/bin/python $(PYTEST) -rs -p no:asyncio
+	@cd tools/release && "$(CURDIR)/.venv/bin/python" $(PYTEST) -rs -p no:asyncio

@@ -54,7 +54,7 @@ python-lint: python ## Check the style and types of the Python client.
 	@cd tests/bench && ../../.venv/bin/mypy --strict runner
 	@cd deploy/image && ../../.venv/bin/mypy --strict --cache-dir ../../.mypy_cache/image .
 	@cd clients/python && ../../.venv/bin/mypy ../python-ray/src/mobula_ray.py
-	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath ../../.venv/bin/python
+	@cd clients/python && ../../.venv/bin/basedpyright --pythonpath "$(CURDIR)/.venv/bin/python"
 
 .PHONY: typescript-lint
 typescript-lint: typescript ## Check the style of the TypeScript client, and the form of its package.
@@ -74,7 +74,7 @@ dashboard-lint: $(WEB)/node_modules/.built ## Check the types and style of the d
 api-check: python typescript .venv-libraries/built ## Fail if a public name, parameter or flag of an earlier version is gone.
 	@echo "==> compare the public API with tools/api/records"
 	@.venv-libraries/bin/python tools/api/check.py
-	@cd tools/api && ../../.venv/bin/python $(PYTEST) -p no:asyncio
+	@cd tools/api && "$(CURDIR)/.venv/bin/python" $(PYTEST) -p no:asyncio
 
 .PHONY: chart-check
 chart-check: build .venv/built .bin/helm.built ## Lint and render the Helm chart.
@@ -86,7 +86,7 @@ chart-check: build .venv/built .bin/helm.built ## Lint and render the Helm chart
 workflow-lint: .bin/actionlint.built .venv/dependencies ## Check the workflows in .github, and that their jobs cover all stages.
 	@echo "==> actionlint, pytest: the workflows"
 	@.bin/actionlint
-	@cd tools/workflows && ../../.venv/bin/python $(PYTEST) -p no:asyncio
+	@cd tools/workflows && "$(CURDIR)/.venv/bin/python" $(PYTEST) -p no:asyncio
 
 .PHONY: vulnerability-check
 vulnerability-check: .bin/uv.built ## Look up the dependencies in the databases of Go, PyPI and npm. VULNERABILITY_DB=URL names a mirror of Go's.

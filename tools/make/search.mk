@@ -61,7 +61,7 @@ fuzz: ## Run SEEDS fuzz targets for FUZZ_TIME each, from the one with the number
 .PHONY: random-programs
 random-programs: SEEDS = 100
 random-programs: python ## Run SEEDS random programs from SEED on, while nodes are killed, paused, drained and partitioned.
-	@cd clients/python/tests && $(ALONE) $(WITH_BINARY) ../../../.venv/bin/python -m search.run_random_programs $(SEED) $(SEEDS) $(PROGRAM_FLAGS)
+	@cd clients/python/tests && $(ALONE) $(WITH_BINARY) "$(CURDIR)/.venv/bin/python" -m search.run_random_programs $(SEED) $(SEEDS) $(PROGRAM_FLAGS)
 
 .PHONY: hosts-programs
 hosts-programs: python ## Run random programs on separate hosts, with pulled cables, power cuts and delay. It needs root.

@@ -29,7 +29,7 @@ PYTEST = -m pytest -q $(if $(MOBULA_TEST_REPORTS),--junitxml=$(REPORT))
 PARALLEL = -n $(TEST_JOBS) --dist loadfile
 # pytest-in runs the tests of the Python client in the environment $(1), with the variables $(2).
 # Hypothesis takes seconds to compute its tables of characters, so they stay in the environment, which .ci/run keeps.
-pytest-in = cd clients/python && $(WITH_BINARY) $(FAST_LINK) HYPOTHESIS_STORAGE_DIRECTORY="$(CURDIR)/$(1)/.hypothesis" $(2) ../../$(1)/bin/python $(PYTEST)
+pytest-in = cd clients/python && $(WITH_BINARY) $(FAST_LINK) HYPOTHESIS_STORAGE_DIRECTORY="$(CURDIR)/$(1)/.hypothesis" $(2) "$(CURDIR)/$(1)/bin/python" $(PYTEST)
 # The tests that python-test and libraries-test run, and the expression for their marks.
 CLIENT_TESTS ?=
 LIBRARY_TESTS ?= tests/libraries
@@ -88,7 +88,7 @@ typescript-test: python typescript go-actors ## Run the quick tests of the TypeS
 .PHONY: package-test
 package-test: python typescript .bin/pixi.built ## Build the Python packages, check typed programs and the docs, and run Mobula with pip, Jupyter and Dask.
 	@$(call pytest-in,.venv) $(PARALLEL) -m 'long(ci=True)'
-	@cd tools/release && ../../.venv/bin/python $(PYTEST) -p no:asyncio test_build.py
+	@cd tools/release && "$(CURDIR)/.venv/bin/python" $(PYTEST) -p no:asyncio test_build.py
 
 .PHONY: npm-test
 npm-test: python typescript go-actors ## Build and install the npm packages, and test the generator and the docs of TypeScript.
@@ -109,7 +109,7 @@ portable-build:
 
 .PHONY: portable-smoke-test
 portable-smoke-test: python typescript portable-build ## Run the first programs of all three languages on the back end for macOS, without Linux's own features.
-	@cd tests/compat/portable && $(ALONE) $(NODE_OFFLINE) ../../../.venv/bin/python $(PYTEST) -p no:asyncio
+	@cd tests/compat/portable && $(ALONE) $(NODE_OFFLINE) "$(CURDIR)/.venv/bin/python" $(PYTEST) -p no:asyncio
 
 .PHONY: libraries-test
 libraries-test: python .venv-libraries/built .bin/minio.built ## Run the quick tests of Data, Train, Tune, Serve and RL, and the other tests that need torch.
@@ -141,4 +141,4 @@ upgrade-smoke-test: python ## Restart a cluster of the previous release with the
 
 .PHONY: stages-test
 stages-test: .venv/dependencies .bin/gotestsum.built tools/buf/node_modules/.built ## Test the runner of the stages, and the scripts that make uses.
-	@cd tools/stages && ../../.venv/bin/python $(PYTEST) -p no:asyncio
+	@cd tools/stages && "$(CURDIR)/.venv/bin/python" $(PYTEST) -p no:asyncio
