@@ -15,7 +15,7 @@ def test_a_search_gives_the_same_scores_on_a_cluster(node):
     x, y = make_classification(n_samples=200, n_features=8, random_state=0)
 
     def scores():
-        search = GridSearchCV(LogisticRegression(), {"C": [0.1, 1.0, 10.0]}, cv=3).fit(x, y)
+        search = GridSearchCV(LogisticRegression(), {"alpha": [0.1, 1.0, 10.0]}, cv=3).fit(x, y)
         forest = RandomForestClassifier(n_estimators=8, random_state=0).fit(x, y)
         return [
             *search.cv_results_["mean_test_score"],

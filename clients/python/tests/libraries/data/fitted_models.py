@@ -56,7 +56,7 @@ def scikit_learn(number):
         ensemble.GradientBoostingClassifier(n_estimators=2, random_state=0),
         ensemble.HistGradientBoostingClassifier(max_iter=2, random_state=0),
         ensemble.RandomForestClassifier(2, random_state=0),
-        model_selection.GridSearchCV(linear_model.LogisticRegression(), {"C": [1, 2]}, cv=2),
+        model_selection.GridSearchCV(linear_model.LogisticRegression(), {"alpha": [1, 2]}, cv=2),
         neighbors.KNeighborsClassifier(),
         svm.SVC(),
     ]

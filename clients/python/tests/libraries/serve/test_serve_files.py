@@ -115,7 +115,8 @@ def test_arguments_of_a_builder_may_follow_options(capsys):
     ):
         with pytest.raises(SystemExit):
             _parse(words)
-        assert f"unrecognized arguments: {words[-1]}" in capsys.readouterr().err
+        # The version of argparse decides whether a word after an option reaches the parser of key=value.
+        assert words[-1] in capsys.readouterr().err.partition(": error: ")[2]
 
 
 def test_build_writes_what_ray_writes(command):
