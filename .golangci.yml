@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 20m # a first run on two cores reads everything
+  timeout: 60m # A first run reads everything, and CI gives it a low priority beside the tests.
   modules-download-mode: readonly
 
 linters:

@@ -12,7 +12,7 @@ func TestOnlyTheFirstServerCreatesAClusterAndOnlyIfAllOthersHaveNone(t *testing.
 	t.Parallel()
 	list := []string{"a:1", "b:1", "c:1"}
 	empty := func(asked, is string, list ...string) answer {
-		return answer{address: asked, invitation: invitation{NoCluster: &initialServer{Address: is, Servers: list}}}
+		return answer{address: asked, NoCluster: &initialServer{Address: is, Servers: list}}
 	}
 	a, b, c := empty("a:1", "a:1", list...), empty("b:1", "b:1", list...), empty("c:1", "c:1", list...)
 	for name, test := range map[string]struct {
@@ -24,9 +24,9 @@ func TestOnlyTheFirstServerCreatesAClusterAndOnlyIfAllOthersHaveNone(t *testing.
 		"all have none":     {"a:1", []answer{b, c}, true, nil},
 		"not the first":     {"b:1", []answer{a, c}, false, nil},
 		"one is down":       {"a:1", []answer{b, {address: "c:1", err: errors.New("refused")}}, false, nil},
-		"one has a cluster": {"a:1", []answer{b, {address: "c:1", invitation: invitation{Token: "t"}}}, false, nil},
+		"one has a cluster": {"a:1", []answer{b, {address: "c:1", Token: "t"}}, false, nil},
 		"one has no majority": {
-			"a:1", []answer{b, {address: "c:1", invitation: invitation{Problem: "no majority"}}}, false, nil,
+			"a:1", []answer{b, {address: "c:1", Problem: "no majority"}}, false, nil,
 		},
 		"an unknown answer": {"a:1", []answer{b, {address: "c:1"}}, false, nil},
 		"one answers twice": {"a:1", []answer{b, empty("c:1", "b:1", list...)}, false, nil},

@@ -32,7 +32,7 @@ func FindSecret(password string) (Secret, error) {
 			"because Mobula does not accept the tokens of service accounts: use a shared token")
 	}
 	if disabled, err := raytoken.Disabled(); disabled || err != nil {
-		return Secret{SharedSecret: agent.SharedSecret{Disabled: disabled}}, err
+		return Secret{Disabled: disabled}, err
 	}
 	token, err := raytoken.Find()
 	missing := errors.Is(err, raytoken.ErrNotFound)
@@ -55,7 +55,7 @@ func FindSecret(password string) (Secret, error) {
 			raytoken.MinLength,
 		)
 	}
-	return Secret{SharedSecret: agent.SharedSecret{Value: token.Value}, Source: token.Source}, nil
+	return Secret{Value: token.Value, Source: token.Source}, nil
 }
 
 // HeadSecret is like FindSecret, but creates a token if there is no secret. Under KubeRay it does not, because no other

@@ -83,7 +83,7 @@ type info struct {
 func (info) AuthType() string { return "tls" }
 
 func infoOf(node id.Node) info {
-	return info{CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, node: node}
+	return info{SecurityLevel: credentials.PrivacyAndIntegrity, node: node}
 }
 
 // ClientHandshake implements credentials.TransportCredentials.

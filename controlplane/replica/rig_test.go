@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/mobula-dev/mobula/controlplane"
 	"github.com/mobula-dev/mobula/controlplane/shard"
 	serversv1 "github.com/mobula-dev/mobula/gen/mobula/servers/v1"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
@@ -98,7 +97,7 @@ func (r *rig) open(m *machine) error {
 	p := &process{address: m.address}
 	p.slow.Store(int64(m.slow))
 	cfg := Config{
-		Config:     controlplane.Config{Dir: m.dir, Lease: r.lease, DiskReserve: m.reserve, SnapshotBytes: 4 << 10},
+		Dir: m.dir, Lease: r.lease, DiskReserve: m.reserve, SnapshotBytes: 4 << 10,
 		Network:    &Network{Name: m.name, Address: m.address, Dial: r.dialer(p), Join: m.join},
 		Shards:     m.shards,
 		ActorFiles: m.files,

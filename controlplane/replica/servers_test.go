@@ -238,7 +238,7 @@ func TestConfigIsChecked(t *testing.T) {
 	for _, cfg := range []Config{
 		{}, {Config: memory, Shards: -1}, {Config: memory, Shards: MaxShards + 1},
 		{Config: memory, Network: &Network{}}, {
-			Config: controlplane.Config{InMemory: true, Limits: &mobulav1.StateLimits{ResultsPerClient: 1}},
+			InMemory: true, Limits: &mobulav1.StateLimits{ResultsPerClient: 1},
 		},
 	} {
 		if s, err := Open(t.Context(), cfg); err == nil {
@@ -249,7 +249,7 @@ func TestConfigIsChecked(t *testing.T) {
 
 func BenchmarkOpen(b *testing.B) {
 	for b.Loop() {
-		s, err := Open(b.Context(), Config{Config: controlplane.Config{Dir: b.TempDir()}})
+		s, err := Open(b.Context(), Config{Dir: b.TempDir()})
 		if err != nil || s.Close() != nil {
 			b.Fatal(err)
 		}

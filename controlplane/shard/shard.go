@@ -283,9 +283,9 @@ func (s *Shard) lead(ctx context.Context) error {
 // campaign makes the sole voter start an election now. Waiting for the timeout is pointless, because no other server
 // can appear.
 func (s *Shard) campaign() {
-	request := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+	request := &raft.TimeoutNowRequest{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.id.ServerID), Addr: []byte(s.trans.LocalAddr()),
-	}}
+	}
 	// If this fails, the normal timeout starts the election.
 	_ = s.trans.TimeoutNow(raft.ServerID(s.id.ServerID), s.trans.LocalAddr(), request, new(raft.TimeoutNowResponse))
 }

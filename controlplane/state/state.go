@@ -95,7 +95,7 @@ type tables struct {
 
 // New returns the empty state of a shard that owns the given slots.
 func New(shard uint32, slots Slots) *State {
-	return &State{tables: tables{shard: shard, slots: slots, limits: DefaultLimits()}}
+	return &State{shard: shard, slots: slots, limits: DefaultLimits()}
 }
 
 // Empty returns the state with which the log of a shard begins: shard 0 owns all slots, and another one none until it

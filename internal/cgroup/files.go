@@ -174,7 +174,7 @@ func awaitLock(dir string) (release func()) {
 // so createLocked retries.
 func createLocked(dir string) (f *os.File, err error) {
 	for range attemptsMax {
-		if err = os.Mkdir(dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err = makeGroup(dir); err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, err
 		}
 		if f, err = lock(dir); err == nil {
@@ -222,4 +222,9 @@ func awaitRemovalIfAbandoned(dir string) bool {
 		}
 	}
 	return true
+}
+
+// makeGroup creates the directory of a control group.
+func makeGroup(dir string) error {
+	return os.Mkdir(dir, dirMode) //nolint:gosec // Monitoring tools of other users read the groups.
 }

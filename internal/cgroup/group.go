@@ -2,7 +2,6 @@ package cgroup
 
 import (
 	"errors"
-	"os"
 	"runtime"
 	"sync"
 	"time"
@@ -50,7 +49,7 @@ func (g *group) create(pid int) error {
 	g.dirs = g.tree.layout.workerDirs(g.name)
 	var errs []error
 	for _, dir := range g.dirs {
-		errs = append(errs, os.Mkdir(dir, dirMode))
+		errs = append(errs, makeGroup(dir))
 	}
 	errs = append(errs, g.setLimit(0), g.setCPUs(1))
 	for _, dir := range g.dirs {

@@ -24,7 +24,7 @@ func (v version1) arrange(cfg Config) error {
 	// Before Linux 5.11, a limit may cover only the group's own processes. The kernel refuses a needless change.
 	_ = write(v.Memory, "memory.use_hierarchy", 1)
 	for _, top := range v.tops() {
-		if err := os.Mkdir(filepath.Join(top, workersName), dirMode); err != nil {
+		if err := makeGroup(filepath.Join(top, workersName)); err != nil {
 			return err
 		}
 	}
@@ -33,7 +33,7 @@ func (v version1) arrange(cfg Config) error {
 	}
 	node := filepath.Join(v.CPU, nodeName)
 	return cmp.Or(
-		os.Mkdir(node, dirMode),
+		makeGroup(node),
 		v.setCPUs(v.CPU, cfg.CPUs),
 		v.setCPUs(node, cfg.ReservedCPUs),
 		v.setCPUs(filepath.Join(v.CPU, workersName), cfg.CPUs-cfg.ReservedCPUs),

@@ -78,7 +78,7 @@ func (v version2) arrange(cfg Config) error {
 	top := v.Memory
 	node, others := filepath.Join(top, nodeName), filepath.Join(top, othersName)
 	workers := filepath.Join(top, workersName)
-	err := cmp.Or(os.Mkdir(node, dirMode), os.Mkdir(others, dirMode), os.Mkdir(workers, dirMode))
+	err := cmp.Or(makeGroup(node), makeGroup(others), makeGroup(workers))
 	if err == nil && (cfg.Isolate || !v.isRoot()) {
 		err = move(os.Getpid(), node)
 	}
@@ -126,7 +126,7 @@ func (v version2) moveBack(from, to string) error {
 	for _, top := range nodeDirs(to) {
 		if top != v.Memory {
 			heir := filepath.Join(top, othersName)
-			_ = os.Mkdir(heir, dirMode) // It exists, unless its node has died.
+			_ = makeGroup(heir) // It exists, unless its node has died.
 			return moveAll(from, heir)
 		}
 	}

@@ -9,8 +9,8 @@ import "strings"
 func SameClass(a, b string) bool { return withoutModule(a) == withoutModule(b) }
 
 func withoutModule(class string) string {
-	if i := strings.LastIndexByte(class, '#'); i >= 0 {
-		return class[i+1:]
+	if _, name, ok := strings.CutLast(class, "#"); ok {
+		return name
 	}
 	return class[strings.LastIndexByte(class, '.')+1:]
 }

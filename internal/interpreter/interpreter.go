@@ -36,9 +36,9 @@ func Minor(version string) string {
 // names the only one.
 func Own(minor string) []string {
 	names := []string{"python3", "python", "python" + minor}
-	binary, _ := os.Executable()                                   // If the path is unknown, only PATH is searched.
-	if at := strings.LastIndex(binary, "/lib/python3."); at >= 0 { // The program is part of an installed wheel.
-		names = append(names, binary[:at]+"/bin/python3")
+	binary, _ := os.Executable()                                       // If the path is unknown, only PATH is searched.
+	if prefix, _, ok := strings.CutLast(binary, "/lib/python3."); ok { // The program is part of an installed wheel.
+		names = append(names, prefix+"/bin/python3")
 	}
 	if chosen := os.Getenv("MOBULA_PYTHON"); chosen != "" {
 		names = []string{chosen}

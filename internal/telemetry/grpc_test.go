@@ -83,7 +83,7 @@ func TestPartialSuccessOverGRPCIsCounted(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip")
 	tracer := mustOpen(t, Config{})
 	for range 3 {
-		tracer.Emit(&Span{Op: Queue, Attributes: Attributes{CallSite: "x"}, Start: 1, End: 2})
+		tracer.Emit(&Span{Op: Queue, CallSite: "x", Start: 1, End: 2})
 	}
 	if err := tracer.Flush(waitContext(t)); !errors.Is(err, errExport) {
 		t.Errorf("Flush says %v, want errExport", err)

@@ -76,16 +76,14 @@ func drawSpan(t *rapid.T) Span {
 		Start:       moment.Draw(t, "start"),
 		End:         moment.Draw(t, "end"),
 		ArgsReady:   moment.Draw(t, "argsReady"),
-		Attributes: Attributes{
-			Function:    text.Draw(t, "function"),
-			Task:        id.Task(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "task")),
-			Attempt:     rapid.Uint32().Draw(t, "attempt"),
-			Name:        text.Draw(t, "name"),
-			CallSite:    text.Draw(t, "callSite"),
-			Queued:      time.Duration(moment.Draw(t, "queued")),
-			Incarnation: rapid.Uint32().Draw(t, "incarnation"),
-			Link:        rapid.SampledFrom([]string{"", goodParent, "forged"}).Draw(t, "link"),
-		},
+		Function:    text.Draw(t, "function"),
+		Task:        id.Task(rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "task")),
+		Attempt:     rapid.Uint32().Draw(t, "attempt"),
+		Name:        text.Draw(t, "name"),
+		CallSite:    text.Draw(t, "callSite"),
+		Queued:      time.Duration(moment.Draw(t, "queued")),
+		Incarnation: rapid.Uint32().Draw(t, "incarnation"),
+		Link:        rapid.SampledFrom([]string{"", goodParent, "forged"}).Draw(t, "link"),
 	}
 	if rapid.Bool().Draw(t, "failed") {
 		s.Err = errors.New(text.Draw(t, "error"))

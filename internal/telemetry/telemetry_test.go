@@ -208,7 +208,7 @@ func TestActorCallLinksToCreation(t *testing.T) {
 	collector := otlp.Start(t)
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", collector.Endpoint())
 	tracer := mustOpen(t, Config{})
-	creation, _ := tracer.Emit(&Span{Op: Queue, Attributes: Attributes{Function: "p.NewStore"}})
+	creation, _ := tracer.Emit(&Span{Op: Queue, Function: "p.NewStore"})
 	actor := Attributes{Function: "p.Store.Get", Actor: id.Actor{5}, Incarnation: 1, Link: creation}
 	_, call := tracer.Start(t.Context(), Run, actor)
 	call.End(nil)

@@ -263,7 +263,7 @@ func (t *turn) drop() {
 				continue
 			case !t.needed(i):
 				*x = modelObject{tracked: x.tracked, held: x.held, lasting: x.lasting, owner: x.owner}
-				t.later = append(t.later, letter{frame: frame{kind: releaseFrame, id: i}})
+				t.later = append(t.later, letter{kind: releaseFrame, id: i})
 				again = true
 			case lender > 0 && t.onlyOwnerHolds(i):
 				x.lender = 0

@@ -54,8 +54,8 @@ func openRing(t *testing.T, nodes ...string) *ring {
 
 func (r *ring) start(node string, change ...func(*mobulav1.Template)) member {
 	isolated := nodetest.Options(func(o *mobulav1.Options) { o.Isolation = mobulav1.Isolation_ISOLATION_PROCESS })
-	m := member{host: r.Nodes[node]}
-	m.Call = r.D.Submit(r.D.Template(nodetest.AnActor, append(change, nodetest.Only(node), isolated)...))
+	m := member{host: r.Nodes[node],
+		Call: r.D.Submit(r.D.Template(nodetest.AnActor, append(change, nodetest.Only(node), isolated)...))}
 	m.worker = m.host.Worker()
 	m.worker.Done(m.worker.Executes(m.Call), "made")
 	r.D.Result(m.Call, 0)

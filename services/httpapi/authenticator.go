@@ -75,7 +75,7 @@ func (a *authenticator) identify(r *http.Request) identity {
 	who := a.findToken(r)
 	switch {
 	case a.disabled && who.token == nil:
-		return identity{Caller: httproute.Caller{TokenID: anonymousID, Role: httproute.Write}}
+		return identity{TokenID: anonymousID, Role: httproute.Write}
 	case a.disabled:
 		who.Role, who.scope = httproute.Write, everywhere
 	}
@@ -120,7 +120,7 @@ func (a *authenticator) findToken(r *http.Request) identity {
 			return identity{Caller: e.caller(), token: e, scope: scope}
 		}
 	}
-	return identity{Caller: httproute.Caller{Role: httproute.Anyone}, refusal: refused}
+	return identity{Role: httproute.Anyone, refusal: refused}
 }
 
 func (e *entry) caller() httproute.Caller {

@@ -129,7 +129,7 @@ func (rt *router) identify(r *http.Request) identity {
 	case who.scope == pagesOnly:
 		who.Role = httproute.Read
 	case who.refusal != nil && rt.pages.LoggedIn(r):
-		return identity{Caller: httproute.Caller{TokenID: dashboardTokenID, Role: httproute.Read}}
+		return identity{TokenID: dashboardTokenID, Role: httproute.Read}
 	}
 	return who
 }

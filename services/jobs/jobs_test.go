@@ -204,7 +204,7 @@ func TestAStoredPackageStaysWhileARecordNeedsIt(t *testing.T) {
 	must(t, p.put(ctx, digest, strings.NewReader(content)))
 	before := list()
 	must(t, p.collect(ctx, before, []submission.Stored{
-		{Record: submission.Record{Packages: map[string]string{"a.zip": digest}}},
+		{Packages: map[string]string{"a.zip": digest}},
 	}))
 	// A submission arrives during a sweep. Its package is not written again.
 	must(t, p.put(ctx, digest, strings.NewReader("")))

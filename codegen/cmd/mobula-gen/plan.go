@@ -172,6 +172,7 @@ const folderMode = 0o755
 
 // write replaces a file atomically. The temporary file's name begins with a dot, so that the go command ignores it.
 func write(path string, content []byte) (err error) {
+	//nolint:gosec // Generated code is source, which other users may read.
 	if err := os.MkdirAll(filepath.Dir(path), folderMode); err != nil {
 		return fmt.Errorf("make the directory: %w", err)
 	}

@@ -21,13 +21,11 @@ func TestAssignedPoolHoldsAReplicaUntilItsRequestsFinish(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		spec := func(failure string, ids ...string) Spec[assignedReplica] {
 			return Spec[assignedReplica]{
-				Config: Config{
-					Assigned:   append([]string{}, ids...),
-					Failure:    failure,
-					MaxOngoing: 1,
-					MaxQueued:  1,
-					Drain:      time.Hour,
-				},
+				Assigned:   append([]string{}, ids...),
+				Failure:    failure,
+				MaxOngoing: 1,
+				MaxQueued:  1,
+				Drain:      time.Hour,
 				Start: func(_ context.Context, at Place) (assignedReplica, error) {
 					return assignedReplica(at.ID), nil
 				},
@@ -65,7 +63,7 @@ func openAssigned(t *testing.T, ids ...string) (*Pool[assignedReplica], map[stri
 	var mu sync.Mutex
 	setSilent := map[string]func(bool){}
 	p := Open(t.Context(), Spec[assignedReplica]{
-		Config: Config{Assigned: ids, MaxOngoing: 1, MaxQueued: 1},
+		Assigned: ids, MaxOngoing: 1, MaxQueued: 1,
 		Start: func(_ context.Context, at Place) (assignedReplica, error) {
 			mu.Lock()
 			defer mu.Unlock()

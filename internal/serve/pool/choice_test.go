@@ -10,9 +10,9 @@ import (
 func openOnTwoNodes(t *testing.T) *Pool[assignedReplica] {
 	t.Helper()
 	p := Open(t.Context(), Spec[assignedReplica]{
-		Config: Config{Assigned: []string{"far1", "near1", "far2", "near2"}, Near: []string{"near1", "near2"},
-			MaxOngoing: 2},
-		Start: func(_ context.Context, at Place) (assignedReplica, error) { return assignedReplica(at.ID), nil },
+		Assigned: []string{"far1", "near1", "far2", "near2"}, Near: []string{"near1", "near2"},
+		MaxOngoing: 2,
+		Start:      func(_ context.Context, at Place) (assignedReplica, error) { return assignedReplica(at.ID), nil },
 	})
 	synctest.Wait()
 	return p

@@ -227,7 +227,7 @@ func (p *Pool[R]) Status() Status[R] {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := Status[R]{
-		Counts:  Counts{Target: p.target, Ongoing: p.ongoing, Queued: p.queue.Len(), Lost: p.lost},
+		Target: p.target, Ongoing: p.ongoing, Queued: p.queue.Len(), Lost: p.lost,
 		Settled: len(p.members) == p.target, Failure: p.failure, Refusal: p.refusal(), Changed: p.changed,
 	}
 	for _, m := range p.members {

@@ -69,11 +69,11 @@ func Lookup(pid int) (Process, bool) {
 // parseStat reads the state, the parent and the group. These fields follow the program's name, which may contain spaces
 // and parentheses.
 func parseStat(pid int, stat []byte) (Process, bool) {
-	i := bytes.LastIndexByte(stat, ')')
-	if i < 0 {
+	_, fields, ok := bytes.CutLast(stat, []byte(")"))
+	if !ok {
 		return Process{}, false
 	}
-	f := strings.Fields(string(stat[i+1:]))
+	f := strings.Fields(string(fields))
 	if len(f) < 3 || len(f[0]) != 1 {
 		return Process{}, false
 	}

@@ -7,7 +7,6 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
 )
 
@@ -18,7 +17,7 @@ import (
 // newNodeJob returns the record to which the node links belong.
 func newNodeJob(sh *kernel.Shared) *kernel.Job {
 	j := &kernel.Job{
-		Job:       lifecycle.Job{MaxBytes: sh.Config.JobBytes},
+		MaxBytes:  sh.Config.JobBytes,
 		NodeLinks: true,
 		Budget:    kernel.JobBudget{MaxTasks: sh.Config.JobTasks},
 		Code:      kernel.JobCode{Digest: func() []byte { return nil }},

@@ -61,8 +61,8 @@ func (jt *JobTable) Create(h *mobulav1.Hello) (*Job, error) {
 	}
 	j := &Job{
 		Namespace: h.GetNamespace(), Program: h.GetProgram(), Language: h.GetLanguage(), Started: time.Now().UnixNano(),
-		JobPeers: JobPeers{Reconnects: h.GetReconnects()},
-		Code:     JobCode{Functions: make(map[string]uint64, len(h.GetFunctions())), Shipped: newShippedCode()},
+		Reconnects: h.GetReconnects(),
+		Code:       JobCode{Functions: make(map[string]uint64, len(h.GetFunctions())), Shipped: newShippedCode()},
 		Budget: JobBudget{
 			MaxTasks: jt.Config.JobTasks, Priority: h.GetPriority(), SpeculativeAttempts: h.GetSpeculativeAttempts(),
 		},

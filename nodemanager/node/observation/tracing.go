@@ -118,14 +118,12 @@ func (tt *TaskTracer) queueSpan(t *kernel.Task, traceparent, tracestate string) 
 		Start:       start + t.Submitted,
 		ArgsReady:   start + t.Ready,
 		End:         start + tt.Loop.Now(),
-		Attributes: telemetry.Attributes{
-			Function: t.Template.Name,
-			Name:     t.DisplayName(),
-			Task:     t.ID(),
-			Job:      t.Template.Job.ID,
-			Attempt:  t.Attempt(),
-			CallSite: t.From.CallSite(t.First.CallSite),
-		},
+		Function:    t.Template.Name,
+		Name:        t.DisplayName(),
+		Task:        t.ID(),
+		Job:         t.Template.Job.ID,
+		Attempt:     t.Attempt(),
+		CallSite:    t.From.CallSite(t.First.CallSite),
 	}
 	if t.Ready == 0 { // The task is forwarded before its arguments are ready.
 		s.ArgsReady = 0

@@ -208,7 +208,7 @@ func (ls *Lister) nodeRow() *mobulav1.NodeInfo {
 func (ls *Lister) Groups(ctx context.Context, visit func(stateapi.Group), pause func()) error {
 	return kernel.Scan(ctx, ls.Loop, ls.groups.Values(), kernel.ScanPiece, func(p *kernel.Group) {
 		visit(stateapi.Group{
-			Entry:       stateapi.Entry{ID: p.ID[:], JobID: p.Job.ID[:], Item: p},
+			ID: p.ID[:], JobID: p.Job.ID[:], Item: p,
 			State:       p.Info.GetState(),
 			OwnedByPeer: p.ManagedElsewhere,
 		})

@@ -20,7 +20,7 @@ func (ls *Lister) Actors(ctx context.Context, visit func(stateapi.Actor), pause 
 			return
 		}
 		visit(stateapi.Actor{
-			Entry: stateapi.Entry{ID: a.ID[:], JobID: a.Job.ID[:], Item: a}, Class: a.Template.Frame.GetClass(),
+			ID: a.ID[:], JobID: a.Job.ID[:], Item: a, Class: a.Template.Frame.GetClass(),
 			Status: actorStatus(a), CreatedUnixNs: ls.Wall(a.Creation.Submitted),
 		})
 	}, pause)

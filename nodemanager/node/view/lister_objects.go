@@ -18,7 +18,7 @@ const holdersMax = 100
 func (ls *Lister) Objects(ctx context.Context, visit func(stateapi.Object), pause func()) error {
 	return kernel.Scan(ctx, ls.Loop, ls.Dir.All(), kernel.ScanPiece, func(o *ownership.Object) {
 		x := stateapi.Object{
-			Entry: stateapi.Entry{ID: o.ID[:], Item: o}, State: objectState(o), OwnedByPeer: ownedByPeer(ls.Shared, o),
+			ID: o.ID[:], Item: o, State: objectState(o), OwnedByPeer: ownedByPeer(ls.Shared, o),
 		}
 		if v := o.Value(); v != nil {
 			x.SizeBytes = v.Size

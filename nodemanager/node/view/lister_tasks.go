@@ -49,7 +49,7 @@ func (ls *Lister) Tasks(ctx context.Context, visit func(stateapi.Task), pause fu
 // taskEntry describes a task to a scan.
 func (ls *Lister) taskEntry(t *kernel.Task) stateapi.Task {
 	x := stateapi.Task{
-		Entry:           stateapi.Entry{ID: t.IDBytes(), JobID: t.Template.Job.ID[:], Item: t},
+		ID: t.IDBytes(), JobID: t.Template.Job.ID[:], Item: t,
 		Function:        t.Template.Name,
 		Kind:            t.Template.Kind,
 		State:           taskState(t),
@@ -75,11 +75,9 @@ func (ls *Lister) taskEntry(t *kernel.Task) stateapi.Task {
 // finishedTaskEntry describes an entry of the history to a scan. It does not need the lock.
 func (ls *Lister) finishedTaskEntry(e *observation.FinishedTask) stateapi.Task {
 	x := stateapi.Task{
-		Entry: stateapi.Entry{
-			ID:    e.ID[:],
-			JobID: e.Template.Job.ID[:],
-			Item:  e,
-		},
+		ID:              e.ID[:],
+		JobID:           e.Template.Job.ID[:],
+		Item:            e,
 		Function:        e.Template.Name,
 		Kind:            e.Template.Kind,
 		State:           e.State(),

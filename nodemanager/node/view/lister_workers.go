@@ -19,7 +19,7 @@ func (ls *Lister) Workers(ctx context.Context, visit func(stateapi.Worker), paus
 		if w := e.Worker; !seen[w.ID] {
 			seen[w.ID] = true
 			visit(stateapi.Worker{
-				Entry:         stateapi.Entry{ID: w.ID[:], JobID: w.Job.ID[:], Item: e},
+				ID: w.ID[:], JobID: w.Job.ID[:], Item: e,
 				State:         e.State(),
 				StartedUnixNs: w.Started.UnixNano(),
 			})

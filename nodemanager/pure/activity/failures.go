@@ -232,12 +232,11 @@ func raisedAt(stack string) string {
 
 // pythonRaiseSite reads the last line of the form `  File "x.py", line 3, in f`.
 func pythonRaiseSite(stack string) string {
-	const prefix = ` File "`
-	at := strings.LastIndex(stack, prefix)
-	if at < 0 {
+	_, frame, ok := strings.CutLast(stack, ` File "`)
+	if !ok {
 		return ""
 	}
-	line, _, _ := strings.Cut(stack[at+len(prefix):], "\n")
+	line, _, _ := strings.Cut(frame, "\n")
 	file, rest, ok := strings.Cut(line, `", line `)
 	if !ok {
 		return ""

@@ -11,10 +11,10 @@ func FuzzRequest(f *testing.F) {
 	for _, r := range []request{
 		{op: askSize, key: Key{Kind: KindExecutable, ID: [20]byte{1}}},
 		{
-			op:        askRange,
-			key:       Key{Kind: KindObject, ID: [20]byte{19: 9}},
-			byteRange: byteRange{offset: 4 << 20, length: 1},
-			size:      4<<20 + 1,
+			op:     askRange,
+			key:    Key{Kind: KindObject, ID: [20]byte{19: 9}},
+			offset: 4 << 20, length: 1,
+			size: 4<<20 + 1,
 		},
 		{op: askRange, key: object(1), number: 7, fetch: 3},
 		{op: cancelRequest, key: object(0), number: 7},

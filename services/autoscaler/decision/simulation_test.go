@@ -252,9 +252,9 @@ func (w *world) launch(l Launch) {
 	for range l.Count {
 		w.launched++
 		m := &machine{
-			Instance: Instance{Name: fmt.Sprintf("i%03d", w.launched), Group: g.Name},
-			group:    g,
-			joinsAt:  w.now + w.rng.Int64N(40*second),
+			Name: fmt.Sprintf("i%03d", w.launched), Group: g.Name,
+			group:   g,
+			joinsAt: w.now + w.rng.Int64N(40*second),
 		}
 		if w.chance(15) {
 			m.joinsAt = -1

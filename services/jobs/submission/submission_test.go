@@ -107,7 +107,7 @@ func TestAnyOrderOfEventsLeadsToTheStatusOfTheModel(t *testing.T) {
 func TestTheOldestFinishedRecordsAreInExcess(t *testing.T) {
 	t.Parallel()
 	stored := func(id string, status Status, revision uint64) Stored {
-		return Stored{Record: Record{Request: Request{SubmissionID: id}, Status: status}, Revision: revision, Bytes: 10}
+		return Stored{Request: Request{SubmissionID: id}, Status: status, Revision: revision, Bytes: 10}
 	}
 	all := []Stored{
 		stored("b", Failed, 3), stored("running", Running, 1), stored("c", Stopped, 4), stored("a", Succeeded, 2),

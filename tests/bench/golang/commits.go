@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/mobula-dev/mobula/controlplane"
 	"github.com/mobula-dev/mobula/controlplane/replica"
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 )
@@ -101,7 +100,7 @@ func (p *plane) grow(ctx context.Context, parent string, shards int) error {
 		return err
 	}
 	p.closers = append(p.closers, peers.Close)
-	s, err := replica.Open(ctx, replica.Config{Config: controlplane.Config{Dir: dir},
+	s, err := replica.Open(ctx, replica.Config{Dir: dir,
 		Shards: shards,
 		Network: &replica.Network{
 			Address: peers.Addr().String(), Join: p.addresses,

@@ -224,7 +224,7 @@ func TestMapsAndStructsComeBack(t *testing.T) {
 		base:     base{7, ""},
 		Name:     "root",
 		Tags:     map[string]int{"k": 1},
-		Children: []*node{{Name: "leaf"}, nil, {base: base{Note: "n"}}},
+		Children: []*node{{Name: "leaf"}, nil, {Note: "n"}},
 	})
 	same(t, struct{}{})
 	same(t, stamp{time.Unix(99, 5).UTC(), "CET"})

@@ -132,7 +132,7 @@ func (rt *Runtime) Open(encoded []byte) (Opened, error) {
 	}
 	b := m.GetBlock()
 	if b == nil {
-		return Opened{Encoded: codec.Encoded{Meta: m.GetMeta(), Buffers: m.GetBuffers(), Refs: m.GetRefs()}}, nil
+		return Opened{Meta: m.GetMeta(), Buffers: m.GetBuffers(), Refs: m.GetRefs()}, nil
 	}
 	view, err := rt.Session.Mapped(b)
 	if err != nil {
