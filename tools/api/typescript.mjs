@@ -10,7 +10,7 @@ import { resolve } from "node:path";
 
 const root = resolve(process.argv[2]);
 const compiler = createRequire(new URL("../../clients/typescript/package.json", import.meta.url)).resolve(
-  "typescript/unstable/sync",
+  "typescript/sync",
 );
 const { API, SignatureKind, SymbolFlags } = await import(compiler);
 const lines = new Set();
@@ -68,7 +68,7 @@ const api = new API({ cwd: root });
 try {
   for (const [entry, { types }] of Object.entries(manifest.exports)) {
     const path = resolve(root, types.replace("dist/", "src/").replace(".d.ts", ".ts"));
-    const { checker, program } = api.updateSnapshot({ openFiles: [path] }).getDefaultProjectForFile(path);
+    const { checker, program } = api.createSnapshot({ openFiles: [path] }).getDefaultProjectForFile(path);
     addExports(checker, `${manifest.name}${entry.slice(1)}:`, checker.getSymbolAtLocation(program.getSourceFile(path)));
   }
 } finally {

@@ -38,4 +38,4 @@ export const classes = mobula.remote(
 );
 
 // The first refused field of a whole RequestInit depends on whether the project has the types of the DOM.
-type WithHeaders = Pick<RequestInit, "headers">;
+type WithHeaders = Pick<Response, "headers">;
