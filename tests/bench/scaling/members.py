@@ -50,17 +50,19 @@ def members(size: str) -> None:
         ray.init(address=owner.directory)
         groups = [ray.util.placement_group([{"CPU": 1}]) for _ in nodes]
         member = ray.remote(num_cpus=1)(Member)
-        actors = [
-            member.options(scheduling_strategy=strategies.PlacementGroupSchedulingStrategy(group)).remote()
-            for group in groups
-        ]
+        actors = []
+        for group in groups:
+            strategy = strategies.PlacementGroupSchedulingStrategy(group)
+            actors.append(member.options(scheduling_strategy=strategy).remote())
+            # If all interpreters started at once on one machine, the head would get too little CPU time for the leases.
+            ray.get(actors[-1].node.remote())
         if len(set(ray.get([actor.node.remote() for actor in actors]))) != count:
             raise RuntimeError("some node has no actor")
         pids = [node.all_processes["raylet"][0].process.pid for node in nodes]
         ages = map(int, subprocess.check_output(["ps", "-o", "etimes=", "--sort=pid", *map(str, pids)]).split())
-        before, cpu = received_from(head.address), node_seconds(nodes)
+        before, cpu = received_from(head.gcs_address), node_seconds(nodes)
         time.sleep(IDLE_SECONDS)
-        after, cpu = received_from(head.address), node_seconds(nodes) - cpu
+        after, cpu = received_from(head.gcs_address), node_seconds(nodes) - cpu
         ray.shutdown()
     if not all(before[pid] for pid in pids):
         raise RuntimeError("some member has no connection to the head")
