@@ -118,16 +118,17 @@ def test_blocks_with_different_columns_give_one_file(destination):
     assert [row["odd"] for row in destination.rows()] == [None, 1, None, 1] and len(destination.names()) == 1
 
 
-def test_an_error_of_a_run_that_was_taken_over_names_the_takeover():
+@pytest.mark.parametrize("error", [FileNotFoundError, streaming.StreamError])
+def test_an_error_of_a_run_that_was_taken_over_names_the_takeover(error):
     class Failing(ExactlyOnceSink):
         def _written_id(self, batch):
             return None
 
         def _publish(self, stored, batch):
-            raise FileNotFoundError
+            raise error("the files are gone")
 
     assert not Failing().is_written(batch(0, repeated=True))
-    with pytest.raises(FileNotFoundError):
+    with pytest.raises(error, match="the files are gone"):
         Failing().write(rows_of(0), batch(0))
     with pytest.raises(streaming.StreamTakenOverError):
         Failing().write(rows_of(0), batch(0, check=taken_over))

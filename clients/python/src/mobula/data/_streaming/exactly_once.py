@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from mobula.data._errors import StreamError, StreamMismatchError
+from mobula.data._errors import StreamMismatchError, StreamTakenOverError
 from mobula.data._streaming.sink import BatchInfo, StreamSink
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ class ExactlyOnceSink(StreamSink):
         stored.context.max_errored_blocks = 0  # Otherwise an error of the storage could drop rows.
         try:
             self._publish(stored, batch)
-        except StreamError:
+        except StreamTakenOverError:
             raise
         except Exception:
             batch.check_owner()  # A later run may have caused the error, by deleting this run's temporary files.
