@@ -3,6 +3,7 @@
 import base64
 import json
 import struct
+import weakref
 
 import deltalake
 import lance
@@ -65,6 +66,7 @@ class Iceberg:
     def __init__(self, folder):
         self.catalog_kwargs = {"name": "lake", "uri": f"sqlite:///{folder}/catalog", "warehouse": f"file://{folder}"}
         self.catalog = load_catalog(**self.catalog_kwargs)
+        weakref.finalize(self, self.catalog.close)
         self.catalog.create_namespace("shop")
         self.path = folder / "shop" / "sales"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -22,7 +23,14 @@ def load_table(identifier: str, catalog_options: Mapping[str, Any] | None) -> An
     from pyiceberg.catalog import load_catalog
 
     options = dict(catalog_options or {})
-    return load_catalog(options.pop("name", "default"), **options).load_table(identifier)
+    catalog = load_catalog(options.pop("name", "default"), **options)
+    try:
+        table = catalog.load_table(identifier)
+    except BaseException:
+        catalog.close()
+        raise
+    weakref.finalize(table, catalog.close)  # The table commits through the catalog's connections.
+    return table
 
 
 @dataclass(frozen=True, slots=True)
