@@ -8,6 +8,7 @@ its names exist only at run time.
 from __future__ import annotations
 
 import ast
+import enum
 import importlib
 import inspect
 import re
@@ -15,7 +16,7 @@ import sys
 from collections.abc import Iterator
 from inspect import Parameter
 from pathlib import Path
-from types import ModuleType
+from types import MethodType, ModuleType
 
 _POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _NAMED = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
@@ -168,6 +169,8 @@ def _parameters(value: object) -> list[Parameter] | None:
     """Returns the parameters of a callable. Its ``self`` cannot be passed by name."""
     if not callable(value):
         return None
+    if isinstance(value, enum.EnumType):  # From Python 3.12 on, its signature leaves out arguments that it takes.
+        value = MethodType(type(value).__call__, value)
     try:
         parameters = inspect.signature(value).parameters.values()
     except ValueError:  # A class whose constructor is written in C has no signature.
