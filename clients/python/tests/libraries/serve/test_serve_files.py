@@ -116,7 +116,9 @@ def test_arguments_of_a_builder_may_follow_options(capsys):
         with pytest.raises(SystemExit):
             _parse(words)
         # The version of argparse decides whether a word after an option reaches the parser of key=value.
-        assert words[-1] in capsys.readouterr().err.partition(": error: ")[2]
+        error = capsys.readouterr().err.partition(": error: ")[2]
+        assert error.startswith((f"unrecognized arguments: {words[-1]}", "argument key=value: "))
+        assert words[-1] in error
 
 
 def test_build_writes_what_ray_writes(command):
