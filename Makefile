@@ -9,7 +9,7 @@ MAKEFLAGS += --no-print-directory
 
 # The version that the binary reports.
 VERSION ?= $(shell tools/version.sh)
-# The Python from which the environments are created. .python-version names its version.
+# The Python from which the environments are created. It must have the version in .python-version.
 PYTHON ?= python3
 # The command that builds bin/mobula.
 GO_BUILD ?= go build
