@@ -1132,6 +1132,23 @@ def test_items_of_a_stream_are_written_at_once_and_paced_by_the_reader(node, wor
     paced.result()
 
 
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_a_worker_keeps_no_read_count_of_a_task_that_it_no_longer_has(node, worker, is_revoked):
+    node.template()
+    node.execute(5)
+    node.send(_wire.CONSUMED, pb.Consumed(handle=5, items=1))
+    if is_revoked:
+        node.send(_wire.REVOKE, pb.Revoke(lane=1))
+        worker.read_ready()
+        assert node.expect(_wire.REVOKED, pb.Revoked).returned == [5]
+    else:
+        worker.work.done(worker.work.next_execute(), [packed()], 1)
+    node.send(_wire.CONSUMED, pb.Consumed(handle=5, items=2))  # the node has not read the worker's frame yet
+    node.execute(6)
+    worker.work.done(worker.work.next_execute(), [packed()], 1)
+    assert worker.work.items._read == {}
+
+
 def test_items_spend_credit_and_the_one_that_is_waited_for_needs_none(node, worker):
     worker.work.items._credit = 0
     node.template()

@@ -30,7 +30,7 @@ class Items:
         # Guarded by the connection's lock, except for reads of single entries.
         self._credit = credit_bytes or 1 << 62
         self._used = 0
-        self._read: dict[int, int] = {}  # by task handle: how many items the reader has read
+        self._read: dict[int, int] = {}  # by the handle of each unfinished task: how many items were read
         self._cancelled: set[int] = set()  # handles of cancelled tasks that have not finished
         self._waiting: dict[bytes, None] = {}  # the keys under which producers wait for credit
 
@@ -148,10 +148,15 @@ class Items:
         return key
 
     # --- what the node says, with the lock held -----------------------------------------------------------------------
+    def add(self, handle: int) -> None:
+        """Records a task that has arrived. The caller must `forget` it later."""
+        self._read[handle] = 0
+
     def on_consumed_frame(self, payload: bytes) -> None:
-        """Handles a Consumed frame."""
+        """Handles a Consumed frame. The node may have sent it before it learned that the task has finished."""
         consumed = session_pb2.Consumed.FromString(payload)
-        self._read[consumed.handle] = max(consumed.items, self._read.get(consumed.handle, 0))
+        if (read := self._read.get(consumed.handle)) is not None:
+            self._read[consumed.handle] = max(consumed.items, read)
         self._tell(U64(consumed.handle))
 
     def grant(self, credit_bytes: int) -> None:
@@ -168,10 +173,14 @@ class Items:
         self._tell(U64(handle))
 
     def forget(self, handle: int) -> None:
-        """Forgets a finished task."""
-        if self._read or self._cancelled:
-            self._read.pop(handle, None)
+        """Forgets a task that has finished, or that was returned to the node."""
+        self._read.pop(handle, None)
+        if self._cancelled:
             self._cancelled.discard(handle)
+
+    def forget_cancellation(self, handle: int) -> None:
+        """Undoes `cancel`."""
+        self._cancelled.discard(handle)
 
     def _tell(self, key: bytes) -> None:
         self._connection.tell(key)

@@ -136,7 +136,10 @@ class Work:
     def _take_lane(self, lane: int) -> list[int]:
         """Removes the tasks of a lane that have not started, and returns their handles. Needs the lock."""
         waiting = [m for m in list(self.inbox) if isinstance(m, session_pb2.Execute) and m.lane == lane]
-        return [message.handle for message in waiting if self._take(message)]
+        returned = [message.handle for message in waiting if self._take(message)]
+        for handle in returned:
+            self.items.forget(handle)
+        return returned
 
     def open_value(self, encoded: bytes, execute: session_pb2.Execute, object_id: bytes = b"") -> Stored:
         """Returns a value from an Execute frame.
@@ -235,7 +238,7 @@ class Work:
     def was_done(self, handle: int) -> None:
         """Forgets a cancellation that arrived after its task had finished."""
         with self._connection.lock:
-            self.items.forget(handle)
+            self.items.forget_cancellation(handle)
 
     # --- the CPU of a task that waits ---------------------------------------------------------------------------------
     def _waiting_task(self) -> session_pb2.Execute | None:
@@ -297,6 +300,7 @@ class Work:
         handle = execute.handle
         # otherwise the frame is being handled again after an interrupt, and the call must not run twice
         if handle != self._delivered:
+            self.items.add(handle)
             self._delivered = handle
             self.inbox.append(execute)
         if self._waiters or self._callback is not None:
