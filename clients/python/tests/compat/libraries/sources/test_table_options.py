@@ -1,6 +1,7 @@
 """The arguments and features that only one table format has."""
 
 import datetime
+import gc
 from decimal import Decimal
 
 import deltalake
@@ -10,12 +11,15 @@ import pyarrow.fs
 import pyarrow.parquet as pq
 import pytest
 from pyiceberg import manifest, transforms
+from pyiceberg.catalog import load_catalog
+from pyiceberg.exceptions import NoSuchTableError
 from pyiceberg.table.update.snapshot import _FastAppendFiles
 from pyiceberg.typedef import Record
 from support import s3
 from table_kinds import Delta, Iceberg, Lance, by_id, filled, ids, numbers
 
 from mobula import data
+from mobula.data import streaming
 from mobula.data.expressions import col
 
 pytestmark = pytest.mark.usefixtures("node")
@@ -259,6 +263,34 @@ def test_options_of_write_iceberg(tmp_path):
         with pytest.raises((TypeError, ValueError), match=message):
             table.write(dataset, **options)
     assert (ids(table.rows()), table.version()) == ([3, 5, 6, 7, 8], version)
+
+
+def test_an_iceberg_catalog_is_closed_when_its_table_is_no_longer_used(tmp_path, monkeypatch):
+    table = filled(Iceberg(tmp_path), numbers(1))
+    is_open = []
+
+    def load_watched(name, **options):
+        catalog, at = load_catalog(name, **options), len(is_open)
+        is_open.append(True)
+        close = catalog.close
+
+        def close_and_note():
+            close()
+            is_open[at] = False
+
+        catalog.close = close_and_note
+        return catalog
+
+    monkeypatch.setattr("pyiceberg.catalog.load_catalog", load_watched)
+    sink = streaming.IcebergSink("shop.sales", table.catalog_kwargs)
+    table.write(table.read())
+    with pytest.raises(NoSuchTableError):
+        data.read_iceberg(table_identifier="shop.absent", catalog_kwargs=table.catalog_kwargs)
+    gc.collect()
+    assert is_open == [True, False, False, False]
+    del sink
+    gc.collect()
+    assert not any(is_open)
 
 
 def test_an_upsert_matches_all_identifier_fields_and_reads_only_files_with_such_keys(tmp_path):
