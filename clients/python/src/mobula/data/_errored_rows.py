@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 
 from mobula._library_api import whole_files
+from mobula._library_api.storage import Store
 from mobula.data._blocks import formats, tables
 from mobula.data._blocks.tables import Block
 from mobula.data._engine.bad_rows import BadRow, losing_rows
@@ -49,6 +50,10 @@ class ErrorFolder:
         """Raises ValueError if the folder is within that of a write, which may delete other files."""
         if self.place is not None and f"{self.place[1]}/".startswith(f"{destination}/"):
             raise ValueError(f"errored_rows_path must be outside the destination {destination}")
+
+    def examples(self) -> list[tuple[Store, str]]:
+        """Returns a path like those of its files, or nothing without the setting."""
+        return [] if self.place is None else [(self.place[0], f"{self.place[1]}/rows{_ENDING}")]
 
     def create(self) -> None:
         """Creates the folder, so that a wrong path fails before any work is done."""

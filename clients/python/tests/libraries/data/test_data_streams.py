@@ -284,6 +284,35 @@ def test_a_sink_whose_files_the_stream_would_read_is_refused(inbox):
         streaming.Stream(inbox.lines(), streaming.ParquetSink(folder), inbox.checkpoint)
 
 
+def test_a_link_does_not_hide_that_the_sink_is_in_the_folder(inbox, tmp_path):
+    (tmp_path / "alias").symlink_to(inbox.folder)
+    (tmp_path / "elsewhere").mkdir()
+    (inbox.folder / "link").symlink_to(tmp_path / "elsewhere")
+    for folder, out in ("inbox", "alias/out"), ("alias", "inbox/out"), ("inbox", "inbox/link"):
+        rows = data.read_new_files(tmp_path / folder, data.read_text)
+        with pytest.raises(ValueError, match="its own output"):
+            streaming.Stream(rows, streaming.ParquetSink(tmp_path / out), inbox.checkpoint)
+
+
+def test_bad_rows_whose_files_the_stream_would_read_are_refused(inbox):
+    rows = inbox.lines()
+    rows.context.max_errored_rows = 1
+    rows.context.errored_rows_path = inbox.folder / "errors"
+    with pytest.raises(ValueError, match="give errored_rows_path a folder outside"):
+        streaming.Stream(rows, print, inbox.checkpoint)
+    rows.context.errored_rows_path = inbox.folder / "_errors"
+    streaming.Stream(rows, print, inbox.checkpoint)
+
+
+def test_a_checkpoint_in_the_folder_is_not_read(inbox):
+    inbox.checkpoint = inbox.folder / "position"
+    sink = Sink()
+    for name in "ab":
+        inbox.add(name)
+        inbox.catch_up(inbox.lines(), sink)
+    assert sink.calls == [(0, ["a"]), (1, ["b"])]
+
+
 def test_new_partitions_are_read_from_their_oldest_message(inbox):
     partitions = {"a": range(5)}
     source = log(partitions, initial={"a": 5, "b": 9})

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     import pyarrow as pa
     from pyarrow.fs import FileSystem
 
-    from mobula._library_api.storage import Store
     from mobula.data._dataset import Dataset
+    from mobula.data._streaming.new_files import Location
 
 _NO_HARD_LINKS = (errno.EPERM, errno.ENOTSUP, errno.ENOSYS)
 
@@ -67,8 +67,8 @@ class ParquetSink(ExactlyOnceSink):
         self._format: dict[str, Any] = {"schema": schema, "compression": compression}
         self._options = options
 
-    def _example_file(self) -> tuple[Store, str]:
-        return self._store, f"{self._folder}/batch.parquet"
+    def _example_files(self) -> list[Location]:
+        return [(self._store, f"{self._folder}/batch.parquet")]
 
     def _path(self, batch: BatchInfo) -> str:
         return f"{self._folder}/{batch.stream_id}_{batch.batch_id:012}.parquet"

@@ -23,7 +23,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, reduce
 from posixpath import dirname
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from urllib.parse import quote
 
 from mobula._library_api.storage import Store, Uri
@@ -37,6 +37,11 @@ if TYPE_CHECKING:
     from mobula.data._dataset import Dataset
 
 _BATCH_BYTES_MAX = 256 << 20  # limits.md: dataStreamBytes
+_SERVICES = {"abfss": "abfs", "gs": "gcs", "s3a": "s3", "s3n": "s3"}
+"""The schemes of URIs that differ from `Store.service`."""
+
+Location: TypeAlias = tuple[Store, str] | str
+"""A store and a path there, or the URI of a file that another library opens with its own settings."""
 
 
 class _Listed(NamedTuple):
@@ -168,10 +173,22 @@ class FileFeed:
             "files that arrive later"
         )
 
-    def reads(self, store: Store, path: str) -> bool:
-        """Reports whether a file with this path is sure to be a message."""
-        is_below = store.filesystem == self._store.filesystem and path.startswith(f"{self._folder}/")
-        return is_below and self._choose is None and self._accepts(path.removeprefix(f"{self._folder}/"))
+    def reads(self, file: Location) -> bool:
+        """Reports whether a file would be a message. With a ``partition_filter``, that is not known."""
+        if isinstance(file, str):  # The endpoint is not known, so the name of the bucket must identify it.
+            uri = Uri.parse(file)
+            is_same_store, path = _SERVICES.get(uri.scheme, uri.scheme) == self._store.service, uri.path
+        else:
+            is_same_store, path = file[0].filesystem == self._store.filesystem, file[1]
+        if not is_same_store or self._choose is not None:
+            return False
+        spellings = [(self._folder, path)]
+        if self._store.is_local:
+            spellings.append((os.path.realpath(self._folder), os.path.realpath(path)))
+        return any(
+            path.startswith(f"{folder}/") and self._accepts(path.removeprefix(f"{folder}/"))
+            for folder, path in spellings
+        )
 
     def _accepts(self, name: str) -> bool:
         is_visible = not any(map(is_hidden, name.split("/")))

@@ -11,8 +11,8 @@ from mobula.data._blocks import formats
 from mobula.data._blocks.formats import BatchFormat
 
 if TYPE_CHECKING:
-    from mobula._library_api.storage import Store
     from mobula.data._dataset import Dataset
+    from mobula.data._streaming.new_files import Location
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,9 +38,9 @@ class StreamSink:
     A run that was taken over may still be writing a batch while its successor writes that batch and later ones.
     """
 
-    def _example_file(self) -> tuple[Store, str] | None:
-        """Returns a path like those of the files that the sink writes, if it is known."""
-        return None
+    def _example_files(self) -> list[Location]:
+        """Returns a path for each kind of visible file that the sink writes, as far as those are known."""
+        return []
 
     def _check_unused(self, batch: BatchInfo) -> None:
         """Raises StreamMismatchError if the destination already has the id of a batch that has not started."""

@@ -14,6 +14,7 @@ from mobula.data._arguments import check_count
 from mobula.data._blocks.formats import BatchFormat, check_format
 from mobula.data._dataset import Dataset
 from mobula.data._engine.functions import is_async
+from mobula.data._errored_rows import ErrorFolder
 from mobula.data._io.paths import Path, Places
 from mobula.data._streaming.checkpoint import Checkpoint
 from mobula.data._streaming.feed import Feed
@@ -23,6 +24,7 @@ from mobula.data._streaming.pipeline import Pipeline
 from mobula.data._streaming.progress import Progress
 from mobula.data._streaming.reporting import Reporter
 from mobula.data._streaming.sink import FunctionSink, StreamSink
+from mobula.data.context import DataContext
 
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
@@ -87,7 +89,7 @@ class Stream:
         self._context = dataset.context.copy()
         self._name = dataset.name or self._pipeline.feed.name
         self._sink = _as_sink(sink, batch_format)
-        _check_no_cycle(self._pipeline.feed, self._sink)
+        _check_no_cycle(self._pipeline.feed, self._sink, self._context)
         self._place = Places(filesystem, self._context.retried_io_errors).resolve(checkpoint_path)
         self._batch_size_max = int(max_batch_size or self._pipeline.feed.batch_size_max)
         self._interval_s = interval_s or self._pipeline.feed.interval_s
@@ -158,12 +160,16 @@ class Stream:
                 time.sleep(min(left_s, _STOP_CHECK_S))
 
 
-def _check_no_cycle(feed: Feed, sink: StreamSink) -> None:
-    if isinstance(feed, FileFeed) and (file := sink._example_file()) and feed.reads(*file):
-        raise ValueError(
-            f"the sink writes among {feed.identity}, so the stream would read its own output for ever: "
-            "give the sink a folder outside it"
-        )
+def _check_no_cycle(feed: Feed, sink: StreamSink, context: DataContext) -> None:
+    """The checkpoint needs no check, because the names of its files are hidden."""
+    if not isinstance(feed, FileFeed):
+        return
+    for writer, files in ("the sink", sink._example_files()), ("errored_rows_path", ErrorFolder(context).examples()):
+        if any(map(feed.reads, files)):
+            raise ValueError(
+                f"{writer} writes among {feed.identity}, so the stream would read its own output for ever: "
+                f"give {writer} a folder outside it"
+            )
 
 
 def _as_sink(sink: StreamSink | SinkFunction, batch_format: BatchFormat) -> StreamSink:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, Unpack
 
 from mobula.data._arguments import check_known, column_names
 from mobula.data._engine.compute import Compute, ComputeOptions
-from mobula.data._io.paths import Path
+from mobula.data._io.paths import Path, Places
 from mobula.data._io.sink import SaveMode
 from mobula.data._io.table_formats.delta_files import DeltaFolder
 from mobula.data._io.table_formats.delta_writing import DeltaTransaction
@@ -22,8 +22,8 @@ from mobula.data._table_writing import existing_iceberg_table
 if TYPE_CHECKING:
     from pyarrow.fs import FileSystem
 
-    from mobula._library_api.storage import Store
     from mobula.data._dataset import Dataset
+    from mobula.data._streaming.new_files import Location
 
 _TASK_BYTES = 64 << 20
 """A batch gets one writing task for so many bytes. Otherwise each of its small blocks would become a file."""
@@ -72,9 +72,10 @@ class DeltaSink(ExactlyOnceSink):
         self._adds_columns = schema_mode == "merge"
         self._options = options
 
-    def _example_file(self) -> tuple[Store, str] | None:
-        store = self._folder.store
-        return None if store is None else (store, f"{self._folder.root}/batch.parquet")
+    def _example_files(self) -> list[Location]:
+        if (store := self._folder.store) is None:
+            return [f"{self._folder.uri.rstrip('/')}/batch.parquet"]
+        return [(store, f"{self._folder.root}/batch.parquet")]
 
     def _written_id(self, batch: BatchInfo) -> int | None:
         return _number(batch).in_delta(self._folder.latest())
@@ -108,6 +109,12 @@ class IcebergSink(ExactlyOnceSink):
         self._compute = Compute.of("IcebergSink", options, writes=True)
         self._options = options
         self._table = existing_iceberg_table("IcebergSink", table_identifier, catalog_kwargs)
+
+    def _example_files(self) -> list[Location]:
+        provider = self._table.location_provider()
+        metadata = map(provider.new_metadata_location, ["batch.metadata.json", "batch.avro"])
+        paths = [path.removeprefix("file://") for path in (provider.new_data_location("batch.parquet"), *metadata)]
+        return [path if "://" in path else Places(None).resolve(path) for path in paths]
 
     def _written_id(self, batch: BatchInfo) -> int | None:
         return _number(batch).in_iceberg(self._table.refresh())

@@ -132,13 +132,36 @@ def test_the_options_of_a_delta_table_apply(tmp_path):
 
 def test_a_delta_table_must_lie_outside_the_source_and_lack_the_next_batch(tmp_path):
     sink = NewDelta(tmp_path).sink()
-    assert sink._example_file()[1].startswith(str(tmp_path))
     with pytest.raises(ValueError, match="its own output"):
         streaming.Stream(data.read_new_files(tmp_path, data.read_parquet), sink, tmp_path / "_position")
     sink.write(rows_of(0), batch(0))
     sink._check_unused(batch(1))
     with pytest.raises(streaming.StreamMismatchError, match="old copy"):
         sink._check_unused(batch(0))
+
+
+@pytest.mark.parametrize("ending", ["parquet", "json", "avro"])
+def test_an_iceberg_table_must_lie_outside_the_source(tmp_path, ending):
+    sink = EmptyIceberg(tmp_path).sink()
+    with pytest.raises(ValueError, match="its own output"):
+        streaming.Stream(data.read_new_files(tmp_path, data.read_text, file_extensions=ending), sink, tmp_path)
+    streaming.Stream(data.read_new_files(tmp_path, data.read_text, file_extensions="txt"), sink, tmp_path)
+
+
+@pytest.mark.parametrize("kind", ["delta", "iceberg"])
+def test_a_table_in_a_bucket_must_lie_outside_the_source(tmp_path, kind):
+    if kind == "delta":
+        sink = streaming.DeltaSink("s3://lake/in/table")
+    else:
+        table = EmptyIceberg(tmp_path)
+        table.open().transaction().set_properties({"write.data.path": "s3a://lake/in/table"}).commit_transaction()
+        sink = table.sink()
+    with s3.s3_server(tmp_path) as address:
+        keys = {"access_key": s3.USER, "secret_key": s3.SECRET, "region": "us-east-1"}
+        store = pa.fs.S3FileSystem(**keys, endpoint_override=f"http://{address}")
+        with pytest.raises(ValueError, match="its own output"):
+            streaming.Stream(data.read_new_files("lake/in", data.read_text, filesystem=store), sink, tmp_path)
+        streaming.Stream(data.read_new_files("lake/inbox", data.read_text, filesystem=store), sink, tmp_path)
 
 
 def test_a_missing_iceberg_table_is_refused_before_the_stream_starts(tmp_path):
