@@ -418,15 +418,54 @@ def test_a_file_that_is_deleted_before_its_commit_is_an_error_unless_it_is_ignor
     assert sink.calls == [(1, ["b"])]
 
 
-def test_a_file_that_is_deleted_just_before_its_task_reads_it_has_expired(inbox):
+@pytest.mark.parametrize("kind", ["csv", "json", "parquet"])
+@pytest.mark.parametrize("moment", ["before the plan", "after the plan"])
+@pytest.mark.parametrize("is_ignored", [False, True])
+def test_a_file_that_is_deleted_during_its_batch_has_expired_unless_it_is_ignored(inbox, kind, moment, is_ignored):
+    for name in "ab":
+        getattr(data.from_items([{"text": name}]), f"write_{kind}")(inbox.folder / name)
+    (doomed,) = (inbox.folder / "a").iterdir()
+
     def read(paths):
-        planned = data.read_text(paths)
-        os.unlink(paths[0])
+        if moment == "before the plan":
+            doomed.unlink(missing_ok=True)
+        planned = getattr(data, f"read_{kind}")(paths)
+        doomed.unlink(missing_ok=True)
         return planned
 
-    inbox.add("a")
-    with pytest.raises(streaming.MessagesExpiredError, match="inbox/a was deleted"):
+    rows = data.read_new_files(inbox.folder, read, ignore_missing_paths=is_ignored)
+    if is_ignored:
+        inbox.catch_up(rows, sink := Sink())
+        assert sink.calls == [(0, ["b"])]
+    else:
+        with pytest.raises(streaming.MessagesExpiredError, match=f"{doomed.name} was deleted"):
+            inbox.catch_up(rows, Sink())
+
+
+def test_the_name_of_a_deleted_file_is_not_taken_for_a_pattern(inbox):
+    def read(paths):
+        (inbox.folder / "a[1]").unlink()
+        return data.read_text(paths)
+
+    inbox.add("a1")
+    inbox.catch_up(inbox.lines(), Sink())
+    inbox.add("a[1]")
+    with pytest.raises(streaming.MessagesExpiredError, match=r"a\[1\] was deleted"):
         inbox.catch_up(data.read_new_files(inbox.folder, read), Sink())
+
+
+@pytest.mark.parametrize("is_in_sink", [False, True])
+def test_ignore_missing_paths_hides_no_error_of_the_program(inbox, is_in_sink):
+    path = inbox.folder / "a"
+
+    def fail(*arguments):
+        path.unlink()
+        (path if is_in_sink else path.parent / "model").read_bytes()
+
+    inbox.add("a")
+    rows = inbox.lines(ignore_missing_paths=True)
+    with pytest.raises(FileNotFoundError):
+        inbox.catch_up(rows, fail) if is_in_sink else inbox.catch_up(rows.map(fail), Sink())
 
 
 def test_read_new_files_chooses_files_and_hands_on_the_other_options(inbox):

@@ -54,6 +54,10 @@ class Feed(Protocol):
         """Raises MessagesExpiredError if a stored range cannot be read any more."""
         ...
 
+    def without_deleted(self, batch: Any, error: FileNotFoundError) -> Any:
+        """Returns a smaller range if a task has failed on a deleted file that may be skipped, and else ``batch``."""
+        ...
+
     def reader(self, batch: Any) -> Node:
         """Returns the plan that reads the range of a batch."""
         ...

@@ -83,12 +83,17 @@ class Loop:
     def _write(self, info: BatchInfo) -> None:
         batch = self._state.open_range
         self._series.stage_bytes = 0
-        try:
-            self._sink.write(Dataset(self._pipeline.reading(self._feed.reader(batch)), self._context), info)
-        except RayTaskError as error:
-            if isinstance(error, FileNotFoundError):  # The source may have deleted a file since the batch was planned.
-                self._feed.check(batch)
-            raise
+        while True:
+            try:
+                self._sink.write(Dataset(self._pipeline.reading(self._feed.reader(batch)), self._context), info)
+                break
+            except RayTaskError as error:
+                if not isinstance(error, FileNotFoundError):
+                    raise
+                self._feed.check(batch)  # The source may have deleted a file since the batch was planned.
+                if (rest := self._feed.without_deleted(batch, error)) == batch:
+                    raise
+                batch = rest
         if self._series.stage_bytes:
             fitting = self._feed.size(batch) * _BATCH_BYTES // self._series.stage_bytes
             self._limit = max(1, min(self._size_max, fitting))

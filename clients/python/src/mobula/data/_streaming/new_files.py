@@ -16,6 +16,7 @@ A range is a list of paths below the folder. A position must not grow with the n
 from __future__ import annotations
 
 import contextlib
+import glob
 import hashlib
 import math
 import operator
@@ -202,21 +203,36 @@ class FileFeed:
         return {name for name, info in zip(names, infos, strict=True) if not info.is_file}
 
     def check(self, batch: Sequence[str]) -> None:
-        if not self._ignores_missing and (missing := self._missing(batch)):
+        if not self._ignores_missing:
+            self._check_ignored(self._missing(batch))
+
+    def _check_ignored(self, missing: set[str]) -> None:
+        if missing and not self._ignores_missing:
             raise MessagesExpiredError(
                 f"{self._folder}/{min(missing)} was deleted before the stream has processed it. Restore the file, or "
                 "give ignore_missing_paths=True to continue without it"
             )
 
+    def without_deleted(self, batch: Sequence[str], error: FileNotFoundError) -> Sequence[str]:
+        missing = self._missing(batch)
+        is_cause = self._ignores_missing and any(f"{self._folder}/{name}" in str(error) for name in missing)
+        return [name for name in batch if name not in missing] if is_cause else batch
+
     def reader(self, batch: Sequence[str]) -> Node:
         missing = self._missing(batch) if self._ignores_missing else set()
-        if not (paths := [self._path(name) for name in batch if name not in missing]):
-            return Stored([])
-        try:
-            return self._read(paths, **self._options)._plan
-        except FileNotFoundError:
-            self.check(batch)
-            raise
+        while batch := [name for name in batch if name not in missing]:
+            try:
+                dataset = self._read(list(map(self._path, batch)), **self._options)
+            except FileNotFoundError:
+                if not (missing := self._missing(batch)):
+                    raise
+            else:
+                # A reader takes the path of a missing local file for a pattern, which may match other files.
+                patterns = [name for name in batch if self._store.is_local and glob.has_magic(f"{self._folder}/{name}")]
+                if not (missing := self._missing(patterns)):
+                    return dataset._plan
+            self._check_ignored(missing)
+        return Stored([])
 
     def _path(self, name: str) -> str:
         """Returns the path of a file in the form in which the program has given the folder."""

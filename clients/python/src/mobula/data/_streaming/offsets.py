@@ -90,6 +90,9 @@ class OffsetFeed:
             for offset in batch[partition]:
                 self._check_offset(partition, offset, available[partition])
 
+    def without_deleted(self, batch: Ranges, error: FileNotFoundError) -> Ranges:
+        return batch
+
     def reader(self, batch: Ranges) -> Node:
         return Read(_Messages(self._source, batch), self._compute)
 
