@@ -9,6 +9,7 @@ import signal
 import threading
 from collections import Counter
 
+import pyarrow as pa
 import pytest
 from support.eventually import eventually
 
@@ -331,6 +332,32 @@ def test_a_source_must_name_its_data():
     Events.get_name = lambda self: None
     with pytest.raises(TypeError, match="must return a string"):
         data.read_stream(Events())
+
+
+@pytest.mark.parametrize(
+    ("method", "result"),
+    [
+        ("available", range(2)),
+        ("available", {0: range(2)}),
+        ("initial_offsets", None),
+        ("initial_offsets", {0: 1}),
+        ("initial_offsets", {"0": "latest"}),
+        ("read", None),
+        ("read", {"text": ["a", "b"]}),
+        ("read", pa.table({"text": ["a", "b"]})),
+    ],
+)
+def test_a_wrong_result_of_a_source_is_an_error_that_names_the_method(inbox, method, result):
+    source = log({"0": range(2)})
+    setattr(source, method, lambda *arguments: result)
+    with pytest.raises(TypeError, match=rf"Log\.{method} must"):
+        inbox.catch_up(data.read_stream(source), Sink())
+
+
+def test_a_reader_must_return_a_dataset(inbox):
+    inbox.add("a")
+    with pytest.raises(TypeError, match="must return a dataset"):
+        inbox.catch_up(data.read_new_files(inbox.folder, lambda paths: paths), Sink())
 
 
 def test_a_source_gets_the_calls_of_its_hooks(inbox):

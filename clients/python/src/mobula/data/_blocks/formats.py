@@ -134,6 +134,11 @@ def _inferred(name: str, values: Any) -> Column:
     return polars_frames.to_column(values) if polars_frames.is_series(values) else columns.to_arrow(values)
 
 
+def is_batch(value: object) -> bool:
+    """Reports whether a value has one of the types that `from_batch` takes."""
+    return isinstance(value, Mapping | pa.Table | pa.RecordBatch) or is_frame(value) or polars_frames.is_frame(value)
+
+
 def from_batch(batch: Batch, convert: Callable[[str, Any], Column] = _inferred) -> Block:
     """Returns the block of a batch in any format; ``convert`` makes a column of a name and values.
 

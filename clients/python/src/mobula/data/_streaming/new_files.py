@@ -24,18 +24,16 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, reduce
 from posixpath import dirname
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 from urllib.parse import quote
 
 from mobula._library_api.storage import Store, Uri
+from mobula.data._dataset import Dataset
 from mobula.data._engine.plan import Node, Stored
 from mobula.data._errors import MessagesExpiredError, StreamError
 from mobula.data._io.paths import Path, Places, has_extension, is_hidden
 from mobula.data._streaming.feed import Cut
 from mobula.data.context import DataContext
-
-if TYPE_CHECKING:
-    from mobula.data._dataset import Dataset
 
 _BATCH_BYTES_MAX = 256 << 20  # limits.md: dataStreamBytes
 _SERVICES = {"abfss": "abfs", "gs": "gcs", "s3a": "s3", "s3n": "s3"}
@@ -227,6 +225,8 @@ class FileFeed:
                 if not (missing := self._missing(batch)):
                     raise
             else:
+                if not isinstance(dataset, Dataset):
+                    raise TypeError(f"the reader of read_new_files must return a dataset, not {type(dataset).__name__}")
                 # A reader takes the path of a missing local file for a pattern, which may match other files.
                 patterns = [name for name in batch if self._store.is_local and glob.has_magic(f"{self._folder}/{name}")]
                 if not (missing := self._missing(patterns)):

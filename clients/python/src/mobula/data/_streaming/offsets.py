@@ -6,9 +6,10 @@ A position has the next offset of each partition. A range has a start and a stop
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import pairwise
+from numbers import Integral
 from typing import TypeAlias
 
 from mobula.data._blocks import formats, tables
@@ -43,17 +44,24 @@ class OffsetFeed:
 
     def initial_position(self) -> dict[str, int]:
         oldest = {partition: offsets.start for partition, offsets in self._available().items()}
-        return oldest | {partition: int(offset) for partition, offset in self._source.initial_offsets().items()}
+        chosen = self._source.initial_offsets()
+        self._check_result("initial_offsets", chosen, "integers", lambda offset: isinstance(offset, Integral))
+        return oldest | {partition: int(offset) for partition, offset in chosen.items()}
 
     def _available(self) -> Mapping[str, range]:
         available = self._source.available()
-        for partition, offsets in available.items():
-            if not (isinstance(partition, str) and isinstance(offsets, range) and offsets.step == 1):
-                raise TypeError(
-                    f"{self.name}.available must return a dict from texts to ranges with the step 1, "
-                    f"but it has {partition!r}: {offsets!r}"
-                )
+        self._check_result(
+            "available", available, "ranges with the step 1", lambda each: isinstance(each, range) and each.step == 1
+        )
         return available
+
+    def _check_result(self, method: str, result: object, values: str, is_valid: Callable[[object], bool]) -> None:
+        rule = f"{type(self._source).__name__}.{method} must return a dict from strings to {values}"
+        if not isinstance(result, Mapping):
+            raise TypeError(f"{rule}, not {type(result).__name__}")
+        for partition, value in result.items():
+            if not (isinstance(partition, str) and is_valid(value)):
+                raise TypeError(f"{rule}, but it has {partition!r}: {value!r}")
 
     def _check_offset(self, partition: str, offset: int, available: range) -> None:
         if offset < available.start:
@@ -131,4 +139,7 @@ class _Messages(Source):
 
 
 def _read(source: StreamSource, partition: str, start: int, stop: int) -> Iterator[Block]:
-    return map(formats.from_batch, source.read(partition, start, stop))
+    batches = source.read(partition, start, stop)
+    if batches is None or formats.is_batch(batches):
+        raise TypeError(f"{type(source).__name__}.read must yield its batches, but it returns {type(batches).__name__}")
+    return map(formats.from_batch, batches)
