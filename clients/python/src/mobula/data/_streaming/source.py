@@ -65,4 +65,8 @@ class StreamSource:
         """Raises StreamMismatchError if the position names replaced partitions. It is called after `available`."""
 
     def close(self) -> None:
-        """Releases the driver's connections at the end of a run. Another run may use the source afterwards."""
+        """Releases the driver's connections at the end of a run. Another run may use the source afterwards.
+
+        A run calls all methods but `read` on its own thread. If streams in several threads share the source, each
+        thread needs its own connections.
+        """

@@ -11,6 +11,7 @@ from support.eventually import eventually
 
 from mobula import data
 from mobula.data import streaming
+from mobula.data._io.kafka.brokers import Brokers
 from mobula.data._streaming.sink import StreamSink
 
 pytestmark = pytest.mark.usefixtures("node")
@@ -69,6 +70,23 @@ def test_a_stream_continues_from_its_position_with_more_or_fewer_topics(broker, 
     assert sorted(Reading(broker, [first, second], tmp_path).catch_up()) == [10, 100]
     broker.send(second, [101])
     assert Reading(broker, second, tmp_path).catch_up() == [101]
+
+
+def test_streams_in_several_threads_may_share_a_source(broker, tmp_path, monkeypatch):
+    topic = broker.create_topic()
+    broker.send(topic, range(3))
+    reading = Reading(broker, topic, tmp_path / "first")
+    others = [streaming.Stream(data.read_stream(reading.source), lambda batch, batch_id: None, tmp_path / "second")]
+    latest = Brokers.latest
+
+    def run_another_stream_first(brokers, partitions):
+        if others:
+            with ThreadPoolExecutor(1) as threads:
+                threads.submit(others.pop().run, until_caught_up=True).result()
+        return latest(brokers, partitions)
+
+    monkeypatch.setattr(Brokers, "latest", run_another_stream_first)
+    assert reading.catch_up() == [0, 1, 2]
 
 
 def test_start_offset_applies_only_to_a_new_checkpoint(broker, tmp_path):

@@ -52,10 +52,10 @@ class KafkaSource(StreamSource):
         self._settings = Settings.of(bootstrap_servers, consumer_config, outage_timeout_s)
         self._start = Bound.of("start_offset", start_offset, self._topics, ("earliest", "latest"))
         self._key = uuid.uuid4().hex
-        self._watcher: _Watcher | None = None
+        self._watchers: dict[int, _Watcher] = {}  # by thread, because streams in several threads may share a source
 
     def __getstate__(self) -> dict[str, object]:
-        return {**vars(self), "_watcher": None}
+        return {**vars(self), "_watchers": {}}
 
     def available(self) -> Mapping[str, range]:
         """Returns the offsets of each partition. During an outage, it returns the last ones that it has seen."""
@@ -88,15 +88,14 @@ class KafkaSource(StreamSource):
         return "Kafka"
 
     def close(self) -> None:
-        """Closes the driver's connections."""
-        if self._watcher is not None:
-            self._watcher.brokers.close()
-            self._watcher = None
+        """Closes the connections of the calling thread."""
+        if (watcher := self._watchers.pop(threading.get_ident(), None)) is not None:
+            watcher.brokers.close()
 
     def _watching(self) -> _Watcher:
-        if self._watcher is None:
-            self._watcher = _Watcher(Brokers(self._settings), self._topics)
-        return self._watcher
+        if (thread := threading.get_ident()) not in self._watchers:
+            self._watchers[thread] = _Watcher(Brokers(self._settings), self._topics)
+        return self._watchers[thread]
 
 
 class _Watcher:
