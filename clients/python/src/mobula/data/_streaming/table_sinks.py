@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Literal, Unpack
 
@@ -109,6 +110,10 @@ class IcebergSink(ExactlyOnceSink):
         self._compute = Compute.of("IcebergSink", options, writes=True)
         self._options = options
         self._table = existing_iceberg_table("IcebergSink", table_identifier, catalog_kwargs)
+        # Streams in several threads may share the sink, so only copies of these tables are refreshed. If a table is
+        # refreshed while a commit is prepared, that commit drops the snapshots in between. The catalog stays open as
+        # long as _table exists.
+        self._latest = self._table
 
     def _example_files(self) -> list[Location]:
         provider = self._table.location_provider()
@@ -117,10 +122,11 @@ class IcebergSink(ExactlyOnceSink):
         return [path if "://" in path else Places(None).resolve(path) for path in paths]
 
     def _written_id(self, batch: BatchInfo) -> int | None:
-        return _number(batch).in_iceberg(self._table.refresh())
+        self._latest = table = copy.copy(self._table).refresh()
+        return _number(batch).in_iceberg(table)
 
     def _publish(self, stored: Dataset, batch: BatchInfo) -> None:
         number = _number(batch)
         change = Change(SaveMode.APPEND, "main", {number.writer: str(number.number)}, number=number)
-        transaction = IcebergTransaction(self._table, change, stored._runner(self._compute), ())
+        transaction = IcebergTransaction(copy.copy(self._latest), change, stored._runner(self._compute), ())
         stored._write_table(TableSink("Iceberg", SaveMode.APPEND, transaction, _task_rows(stored)), self._options)

@@ -1,12 +1,14 @@
 """DeltaSink and IcebergSink write each batch of a stream once, also after the table's maintenance."""
 
 import datetime
+from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
 
 import pyarrow as pa
 import pytest
 from pyiceberg.exceptions import NoSuchTableError
+from pyiceberg.table.update.snapshot import _FastAppendFiles
 from support import s3
 from support.stream_sinks import STREAM, Crash, ExactlyOnce, batch, codes, crash, repeat, rows_of
 from table_kinds import Delta, Iceberg
@@ -109,6 +111,23 @@ def test_a_batch_commits_after_the_commit_of_another_writer(destination):
     destination.sink().write(rows_of(0), batch(0))
     destination.sink().write(rows_of(2), batch(1, check=lambda: destination.write(others.pop()) if others else None))
     assert (codes(destination), destination.stored_id()) == (["old", "other", "old"], 1)
+
+
+def test_streams_that_share_an_iceberg_sink_keep_each_others_commits(tmp_path, monkeypatch):
+    table = EmptyIceberg(tmp_path)
+    sink = table.sink()
+    sink.write(rows_of(0), batch(0))
+    others = [rows_of(1, "other")]
+    append = _FastAppendFiles.append_data_file
+
+    def let_the_other_stream_commit_first(snapshot, file):
+        if others:
+            sink.write(others.pop(), replace(batch(0), stream_id="other"))
+        return append(snapshot, file)
+
+    monkeypatch.setattr(_FastAppendFiles, "append_data_file", let_the_other_stream_commit_first)
+    sink.write(rows_of(2), batch(1))
+    assert codes(table) == ["old", "other", "old"]
 
 
 def test_small_blocks_share_a_file_and_changed_code_may_add_a_column(destination):
