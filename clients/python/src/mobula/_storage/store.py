@@ -166,7 +166,11 @@ class Store:
                 level = [info for listed in listings for info in listed]
                 found += level
                 folders = [info.path for info in level if recursive and info.type == fs.FileType.Directory]
-        return sorted(found, key=lambda info: info.path)
+        try:
+            return sorted(found, key=lambda info: info.path)
+        except UnicodeDecodeError as error:  # Arrow lists such a name, but cannot give it to Python.
+            shown = error.object.decode(errors="backslashreplace")
+            raise ValueError(f"cannot list {folder}, because the path {shown} is not UTF-8: rename it") from None
 
     def open_once(self, path: str, *, seekable: bool) -> NativeFile:
         """Opens a file as it is stored, without retries. Raises FileNotFoundError."""

@@ -6,6 +6,7 @@ import io
 import itertools
 import os
 import shutil
+import sys
 import tempfile
 from functools import partial
 
@@ -247,6 +248,13 @@ def test_a_file_is_rewritten_although_the_temporary_directory_has_no_room(tmp_pa
     sink._rewrite(encoders.parquet_blocks, "a.parquet", pa.schema({"id": pa.binary(), "note": pa.string()}))
     rewritten = pq.read_table(pa.BufferReader(bucket.store.read("bucket/out/a.parquet")))
     assert rewritten.to_pylist() == [{"id": content, "note": None}]
+
+
+@pytest.mark.skipif(sys.platform == "darwin", reason="the file system refuses such names")
+def test_a_listing_names_the_file_whose_name_is_not_utf_8(tmp_path):
+    (tmp_path / os.fsdecode(b"caf\xe9.txt")).write_text("tea")
+    with pytest.raises(ValueError, match=r"/caf\\xe9\.txt is not UTF-8: rename"):
+        Store(fs.LocalFileSystem()).listing(str(tmp_path))
 
 
 def test_an_empty_object_does_not_hide_the_folder_of_its_name(tmp_path):
