@@ -13,5 +13,5 @@
 //   - If a frame contains a ref, its sender holds the object until the receiver has handled the frame.
 //   - The lasting holds on an object form a tree, whose root is the owner.
 //   - A result with refs goes towards the driver only after their lineage records are committed, or the barrier has
-//     timed out.
+//     timed out. Likewise, the host of an actor passes its handle to a third node only after the actor has a record.
 package remoteobjects

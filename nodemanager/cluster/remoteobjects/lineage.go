@@ -103,6 +103,19 @@ func (lg *Lineage) persist(l *kernel.Link, refs []*ownership.Object) {
 	}
 }
 
+// awaitActorRecords makes later frames on l wait until the actors have records, if some refs are handles of actors that
+// this node hosts for a third node. The peer takes this node for their owner. After the loss of this node, only an
+// actor's record can lead it to the node that restarts the actor.
+func (lg *Lineage) awaitActorRecords(l *kernel.Link, refs []*ownership.Object) {
+	if l.Session != nil && slices.ContainsFunc(refs, func(o *ownership.Object) bool {
+		owner := SubmitterOf(o)
+		return IsHandleOfLocal(o) && owner != nil && owner.Node != l.Node &&
+			kernel.TaskOfObject(o).Target().Recorded > lg.recorder.Committed()
+	}) {
+		lg.barrier.Hold(l.Session)
+	}
+}
+
 // OnHeld writes the records of the objects whose refs a peer keeps.
 func (lg *Lineage) OnHeld(m *mobulav1.Hold) error {
 	ids, err := id.Objects(m.GetObjectIds())

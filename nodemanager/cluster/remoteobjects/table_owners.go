@@ -72,6 +72,7 @@ func (rt *Table) OwnerElsewhere(o *ownership.Object) peerref.Ref {
 
 // AnnounceOwners tells a peer who owns the refs in the next frame, except for those that this node or that peer owns.
 func (rt *Table) AnnounceOwners(l *kernel.Link, refs ...*ownership.Object) {
+	rt.lineage.awaitActorRecords(l, refs)
 	announceOmittedRefs(rt.Loop, l, refs)
 	var groups ObjectGroups
 	for _, o := range refs {

@@ -47,9 +47,10 @@ func (at *ActorTable) RecordCreation(a *kernel.Actor, done func(*mobulav1.Comman
 	c := &mobulav1.Command{Kind: &mobulav1.Command_CreateActor{CreateActor: m}}
 	if done == nil {
 		at.note(a, c)
-		return
+	} else {
+		at.recorder.Record(c, done)
 	}
-	at.recorder.Record(c, done)
+	a.Recorded = c.GetSequence()
 }
 
 // recordAlive records the node and the worker in which an actor runs.

@@ -22,6 +22,7 @@ type Actor struct {
 	Handle      *ownership.Object // the actor can be called while this object is held
 	LastWorker  *Worker           // the latest worker that hosted the actor, for listings
 	Traceparent string            // the span of the creation, to which the spans of calls are linked
+	Recorded    uint64            // the number of this node's command that creates the actor's record, or 0
 
 	Spec         ActorSpec
 	Checkpoint   ActorCheckpoint

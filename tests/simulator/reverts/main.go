@@ -51,7 +51,11 @@ var reverts = []revert{
 	},
 	{
 		"a ref is returned only after its record is committed", "nodemanager/cluster/remoteobjects/lineage.go",
-		"\t\tlg.barrier.Hold(l.Session)\n", "",
+		"if latest > lg.recorder.Committed() {", "if latest > lg.recorder.Committed() && false {",
+	},
+	{
+		"a host passes a handle on only after the actor is recorded",
+		"nodemanager/cluster/remoteobjects/table_owners.go", "\trt.lineage.awaitActorRecords(l, refs)\n", "",
 	},
 	{
 		"a node reports a death only after its renewals", "nodemanager/cluster/peers/deathsettler.go",
