@@ -138,6 +138,9 @@ func groupOf(r *mobulav1.PlaceBundlesRequest) (*placement.Group, error) {
 		return nil, status.Errorf(codes.InvalidArgument, "kept has %d bundles, but taken has %d nodes",
 			len(g.Kept), len(g.Taken))
 	}
+	if g.Indexes = r.GetIndexes(); len(g.Indexes) > 0 && len(g.Indexes) != len(g.Bundles) {
+		return nil, status.Errorf(codes.InvalidArgument, "%d indexes for %d bundles", len(g.Indexes), len(g.Bundles))
+	}
 	return g, nil
 }
 

@@ -101,6 +101,7 @@ func TestBundlesThatCannotBeAreRefused(t *testing.T) {
 		"from: ": {
 			Bundles: bundles(1), Strategy: pack, From: &mobulav1.NodeRef{NodeId: []byte("short")},
 		},
+		"2 indexes for 1": {Bundles: bundles(1), Strategy: pack, Indexes: []uint32{0, 1}},
 		"avoid, node 0: ": {Bundles: bundles(1), Strategy: pack, Avoid: [][]byte{nil}},
 		"taken, node 1: ": {
 			Bundles: bundles(1), Strategy: pack, Taken: [][]byte{make([]byte, 16), []byte("short")},

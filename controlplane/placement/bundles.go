@@ -14,6 +14,8 @@ type Group struct {
 	// Bundles holds the demand of each bundle, without duplicate names or negative amounts. There is at least one
 	// bundle.
 	Bundles []*mobulav1.BundleDemand
+	// Indexes has the index of each bundle within its group, for reasons. If it is empty, the bundles count from 0.
+	Indexes []uint32
 	// Strategy says how to distribute the bundles over nodes.
 	Strategy mobulav1.PlacementGroupStrategy
 	// Avoid lists nodes that must not be used now.
@@ -30,6 +32,14 @@ type Group struct {
 	Damaged bool
 	// Kept has the demand of the bundle on each node in Taken, if the group is damaged.
 	Kept []*mobulav1.BundleDemand
+}
+
+// index returns the index within its group of an entry in Bundles.
+func (g *Group) index(bundle int) int {
+	if len(g.Indexes) == 0 {
+		return bundle
+	}
+	return int(g.Indexes[bundle])
 }
 
 // Assignment is the result of placing a group.
@@ -95,7 +105,8 @@ type demand struct {
 // shape is a set of bundles with the same demand.
 type shape struct {
 	wants    []want
-	bundles  []int // their indexes, in ascending order
+	bundles  []int // their places in Group.Bundles, in ascending order
+	first    int   // the index of the first of them within its group
 	excluded int   // the number of nodes that do not match their selector
 }
 
@@ -121,7 +132,7 @@ func (c *Cluster) demandOf(g *Group) *demand {
 			if !seen {
 				col := c.columns[q.GetName()]
 				if col == nil {
-					d.unknown = unknownResource(bundle, q)
+					d.unknown = unknownResource(g.index(bundle), q)
 					return d
 				}
 				number = len(d.columns)
@@ -148,7 +159,8 @@ func (c *Cluster) demandOf(g *Group) *demand {
 		if !seen {
 			i = len(d.shapes)
 			shapes[string(key)] = i
-			d.shapes = append(d.shapes, shape{wants: append([]want(nil), wants...), excluded: excluded})
+			d.shapes = append(d.shapes,
+				shape{wants: append([]want(nil), wants...), first: g.index(bundle), excluded: excluded})
 		}
 		d.shapes[i].bundles = append(d.shapes[i].bundles, bundle)
 	}

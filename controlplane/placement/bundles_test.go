@@ -137,6 +137,11 @@ func TestBundlesGoWhereTheStrategySays(t *testing.T) {
 			"never: bundle 1 needs 4 GPU, and no node has more than 2 GPU",
 		},
 		{
+			"a lost bundle that is too large", nil,
+			Group{Strategy: pack, Bundles: bundlesOf(amounts{1}, amounts{1, 4}), Indexes: []uint32{2, 5}},
+			"never: bundle 5 needs 4 GPU, and no node has more than 2 GPU",
+		},
+		{
 			"too large now", []amounts{{1}, {1}, {1, 2}}, Group{Strategy: spread, Bundles: bundlesOf(amounts{2})},
 			"not now: bundle 0 needs 2 CPU, and no node has more than 1 CPU free now",
 		},

@@ -75,7 +75,7 @@ func (p *packing) shortage() string {
 	}
 	for i := range p.shapes {
 		if lack := p.lack(p.shapes[i].wants); lack != "" {
-			return fmt.Sprintf("bundle %d needs %s", p.shapes[i].bundles[0], lack)
+			return fmt.Sprintf("bundle %d needs %s", p.shapes[i].first, lack)
 		}
 	}
 	sums := p.sums()

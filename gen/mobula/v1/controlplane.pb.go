@@ -8744,7 +8744,7 @@ type PlaceBundlesRequest struct {
 	Strategy PlacementGroupStrategy `protobuf:"varint,3,opt,name=strategy,proto3,enum=mobula.v1.PlacementGroupStrategy" json:"strategy,omitempty"`
 	// Nodes that recently failed to reserve bundles, 16 bytes each and at most 16,384. They are not selected.
 	Avoid [][]byte `protobuf:"bytes,4,rep,name=avoid,proto3" json:"avoid,omitempty"`
-	// The nodes that have other bundles of this group, 16 bytes each and at most 1,000. A node may be listed once for each bundle. STRICT_PACK
+	// The nodes that have other bundles of this group, 16 bytes each and at most 16,384. A node may be listed once for each bundle. STRICT_PACK
 	// requires the same node, and STRICT_SPREAD excludes these nodes. PACK prefers them, and SPREAD prefers other nodes.
 	Taken [][]byte `protobuf:"bytes,5,rep,name=taken,proto3" json:"taken,omitempty"`
 	// The group, 16 bytes. If it does not fit, it takes precedence over groups with a lower priority for as long as the
@@ -8759,7 +8759,9 @@ type PlaceBundlesRequest struct {
 	// Whether the group was complete and has lost bundles. It then takes precedence over other groups of its priority.
 	Damaged bool `protobuf:"varint,10,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	// For a damaged group, the demand of the bundle on each node in taken. Otherwise it is empty.
-	Kept          []*BundleDemand `protobuf:"bytes,11,rep,name=kept,proto3" json:"kept,omitempty"`
+	Kept []*BundleDemand `protobuf:"bytes,11,rep,name=kept,proto3" json:"kept,omitempty"`
+	// The index within the group of each entry in bundles, by which the reason names a bundle. If it is empty, they count from 0.
+	Indexes       []uint32 `protobuf:"varint,12,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8867,6 +8869,13 @@ func (x *PlaceBundlesRequest) GetDamaged() bool {
 func (x *PlaceBundlesRequest) GetKept() []*BundleDemand {
 	if x != nil {
 		return x.Kept
+	}
+	return nil
+}
+
+func (x *PlaceBundlesRequest) GetIndexes() []uint32 {
+	if x != nil {
+		return x.Indexes
 	}
 	return nil
 }
@@ -10042,7 +10051,7 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\x03ref\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x03ref\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
 	"\bhostname\x18\x03 \x01(\tR\bhostname\x12\x14\n" +
-	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\x9e\x03\n" +
+	"\x05tasks\x18\x04 \x01(\rR\x05tasks\"\xb8\x03\n" +
 	"\x13PlaceBundlesRequest\x12&\n" +
 	"\x04from\x18\x01 \x01(\v2\x12.mobula.v1.NodeRefR\x04from\x121\n" +
 	"\abundles\x18\x02 \x03(\v2\x17.mobula.v1.BundleDemandR\abundles\x12=\n" +
@@ -10055,7 +10064,8 @@ const file_mobula_v1_controlplane_proto_rawDesc = "" +
 	"\bmay_wait\x18\t \x01(\bR\amayWait\x12\x18\n" +
 	"\adamaged\x18\n" +
 	" \x01(\bR\adamaged\x12+\n" +
-	"\x04kept\x18\v \x03(\v2\x17.mobula.v1.BundleDemandR\x04kept\"i\n" +
+	"\x04kept\x18\v \x03(\v2\x17.mobula.v1.BundleDemandR\x04kept\x12\x18\n" +
+	"\aindexes\x18\f \x03(\rR\aindexes\"i\n" +
 	"\fBundleDemand\x12+\n" +
 	"\x06demand\x18\x01 \x03(\v2\x13.mobula.v1.QuantityR\x06demand\x12,\n" +
 	"\x06labels\x18\x02 \x03(\v2\x14.mobula.v1.NodeLabelR\x06labels\"\xcb\x01\n" +

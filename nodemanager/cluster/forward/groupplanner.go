@@ -256,7 +256,7 @@ func (gp *GroupPlanner) ask(p *kernel.Group, ticket int) {
 		Damaged:          PlanOf(p).Damaged(),
 	}
 	for _, i := range q.Bundles {
-		r.Bundles = append(r.Bundles, bundleDemand(p.Info.GetBundles()[i]))
+		r.Bundles, r.Indexes = append(r.Bundles, bundleDemand(p.Info.GetBundles()[i])), append(r.Indexes, uint32(i))
 	}
 	for _, i := range q.Kept {
 		if r.GetDamaged() {

@@ -1,4 +1,4 @@
-"""Placement groups that have lost bundles do not block each other."""
+"""Placement groups that have lost bundles say why they wait, and do not block each other."""
 
 import os
 import time
@@ -155,3 +155,18 @@ def test_a_group_that_has_lost_all_its_bundles_comes_before_a_new_one():
         assert (state(damaged), state(new)) == ("CREATED", "PENDING")
     finally:
         cluster.shutdown()
+
+
+def test_the_reason_names_the_lost_bundle(cluster):
+    cluster.add_node(num_cpus=2)
+    lost = cluster.add_node(num_cpus=0, resources={"tape": 1})
+    mobula.init(address=cluster.address)
+    group = placement_group([{"CPU": 1}, {"CPU": 1}, {"tape": 1}])
+    assert group.wait(SECONDS)
+    cluster.remove_node(lost, allow_graceful=False)
+
+    def reason():
+        return placement_group_table(group)["stats"]["scheduling_state"]
+
+    eventually(lambda: "needs 1 tape" in reason(), reason)
+    assert reason().startswith("bundle 2 needs 1 tape")

@@ -1460,7 +1460,7 @@ class Room(_message.Message):
     def __init__(self, ref: _Optional[_Union[NodeRef, _Mapping]] = ..., address: _Optional[str] = ..., hostname: _Optional[str] = ..., tasks: _Optional[int] = ...) -> None: ...
 
 class PlaceBundlesRequest(_message.Message):
-    __slots__ = ("bundles", "strategy", "avoid", "taken", "placement_group_id", "job_id", "priority", "may_wait", "damaged", "kept")
+    __slots__ = ("bundles", "strategy", "avoid", "taken", "placement_group_id", "job_id", "priority", "may_wait", "damaged", "kept", "indexes")
     FROM_FIELD_NUMBER: _ClassVar[int]
     BUNDLES_FIELD_NUMBER: _ClassVar[int]
     STRATEGY_FIELD_NUMBER: _ClassVar[int]
@@ -1472,6 +1472,7 @@ class PlaceBundlesRequest(_message.Message):
     MAY_WAIT_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_FIELD_NUMBER: _ClassVar[int]
     KEPT_FIELD_NUMBER: _ClassVar[int]
+    INDEXES_FIELD_NUMBER: _ClassVar[int]
     bundles: _containers.RepeatedCompositeFieldContainer[BundleDemand]
     strategy: _session_pb2.PlacementGroupStrategy
     avoid: _containers.RepeatedScalarFieldContainer[bytes]
@@ -1482,7 +1483,8 @@ class PlaceBundlesRequest(_message.Message):
     may_wait: bool
     damaged: bool
     kept: _containers.RepeatedCompositeFieldContainer[BundleDemand]
-    def __init__(self, bundles: _Optional[_Iterable[_Union[BundleDemand, _Mapping]]] = ..., strategy: _Optional[_Union[_session_pb2.PlacementGroupStrategy, str]] = ..., avoid: _Optional[_Iterable[bytes]] = ..., taken: _Optional[_Iterable[bytes]] = ..., placement_group_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., priority: _Optional[int] = ..., may_wait: bool = ..., damaged: bool = ..., kept: _Optional[_Iterable[_Union[BundleDemand, _Mapping]]] = ..., **kwargs) -> None: ...
+    indexes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, bundles: _Optional[_Iterable[_Union[BundleDemand, _Mapping]]] = ..., strategy: _Optional[_Union[_session_pb2.PlacementGroupStrategy, str]] = ..., avoid: _Optional[_Iterable[bytes]] = ..., taken: _Optional[_Iterable[bytes]] = ..., placement_group_id: _Optional[bytes] = ..., job_id: _Optional[bytes] = ..., priority: _Optional[int] = ..., may_wait: bool = ..., damaged: bool = ..., kept: _Optional[_Iterable[_Union[BundleDemand, _Mapping]]] = ..., indexes: _Optional[_Iterable[int]] = ..., **kwargs) -> None: ...
 
 class BundleDemand(_message.Message):
     __slots__ = ("demand", "labels")
