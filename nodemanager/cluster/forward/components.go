@@ -71,7 +71,7 @@ func New(
 		copies: r.Copies,
 	}
 	c.Arbiter = &Arbiter{Shared: k.Shared, orphans: x.Orphans, activity: ob.Activity}
-	rooms := &roomFinder{Shared: k.Shared, recorder: k.Recorder, peers: p.Links, remote: r.Table, nodes: c.Nodes}
+	rooms := &roomFinder{Shared: k.Shared, peers: p.Links, remote: r.Table, nodes: c.Nodes}
 	declines := &decliner{Shared: k.Shared, tasks: x.Tasks, actors: x.Actors}
 	c.Spillback = &Spillback{
 		Shared: k.Shared, tracing: ob.Tracing, aliases: r.Aliases, jobs: k.Jobs, objects: o.Table,
@@ -92,6 +92,7 @@ func New(
 		groups: x.Groups, planner: c.GroupPlanner, yielder: yielder, orphans: x.OrphanedGroups,
 		nodes: c.Nodes, watch: kernel.NewWatch(k.Shared, topic.Groups, topic.GroupsOf(k.ID)),
 	}
+	p.Nodes.OnOverdue(c.GroupDirectory.OnNodesRead)
 	c.GroupDirectory.records = grouprecords.New(k.ID, c.GroupDirectory.followByID)
 	c.Retries = &TaskRetries{Shared: k.Shared, tasks: x.Tasks, peers: p.Links, lineage: r.Lineage, arbiter: c.Arbiter}
 	c.Speculator = &Speculator{

@@ -309,12 +309,16 @@ func (gd *GroupDirectory) RecordRemoval(group [16]byte) {
 	gd.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_RemoveGroup{RemoveGroup: group[:]}}, nil)
 }
 
-// read returns the current record with a key, or nil. It also updates the copy. A group that is read by its id
-// counts as used, so it is followed from then on.
+// read returns the current record with a key, or nil. It also updates the copy. A group that is read counts as used,
+// so it is followed from then on.
 func (gd *GroupDirectory) read(ctx context.Context, key *mobulav1.RecordKey) (*mobulav1.GroupRecord, error) {
 	found, err := kernel.ReadRecord(ctx, gd.Shared, key)
 	gd.Loop.Locked(func() {
-		if group := key.GetId(); len(group) == 16 {
+		group := key.GetId()
+		if record := found.GetGroup(); record != nil { // The key may be a name.
+			group = record.GetGroupId()
+		}
+		if len(group) == 16 {
 			gd.records.Use([16]byte(group))
 		}
 		gd.learn(found.GetGroup())

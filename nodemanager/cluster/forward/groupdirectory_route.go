@@ -2,7 +2,6 @@ package forward
 
 import (
 	"context"
-	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/backoff"
@@ -67,17 +66,21 @@ func (gd *GroupDirectory) endSearches(group [16]byte) {
 }
 
 // selects reports whether the selector of a template allows another node. If the node's labels are not known yet, the
-// template is routed again when they are.
+// template is routed again when they are. While they are overdue, every host is asked, because a host that the selector
+// excludes reports no capacity.
 func (gd *GroupDirectory) selects(t *kernel.Template, node id.Node) (selects, known bool) {
 	if len(t.Options.GetLabelSelector()) == 0 {
 		return true, true
 	}
 	has, known := gd.nodes.labels(node)
 	gd.awaitsLabels = gd.awaitsLabels || !known
-	return known && execution.Selects(t, has), known
+	if !known {
+		return gd.nodes.isOverdue(), false
+	}
+	return execution.Selects(t, has), true
 }
 
-// OnNodesRead routes the templates that have waited for the labels of hosts.
+// OnNodesRead routes the templates that have waited for the labels of hosts. It is also called when those are overdue.
 func (gd *GroupDirectory) OnNodesRead() {
 	if !gd.awaitsLabels {
 		return
@@ -143,8 +146,7 @@ func (gd *GroupDirectory) ChooseNodes(
 		spec.UnmetConstraint = "this node has given up the bundles of its placement group"
 	case unplaced:
 		t.Routing.Postpone(spec, "its placement group waits for resources")
-	case t.Routing.FromPeer && !slices.Contains(p.Nodes[first:first+len(bundles)], gd.ID):
-		// The peer's copy of the record is out of date.
+	case t.Routing.FromPeer: // The peer's copy of the record is out of date, or the peer lacks this node's labels.
 		t.Routing.Postpone(spec, "its placement group bundle is on another node")
 	default:
 		return execution.SelectsNoBundle(t)

@@ -71,6 +71,9 @@ func (nd *NodeDirectory) labels(node id.Node) (has map[string]string, known bool
 	return labelsOf(nd.records[node]), known
 }
 
+// isOverdue reports whether the records that are not known will not come soon, as while the servers have no majority.
+func (nd *NodeDirectory) isOverdue() bool { return nd.watch.IsOverdue() }
+
 // isAlive reports whether a node is known to be alive and not to drain. That is always known of a node that has started
 // again.
 func (nd *NodeDirectory) isAlive(node id.Node) bool {

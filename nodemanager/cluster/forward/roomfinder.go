@@ -10,17 +10,15 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/pure/scheduler"
-	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
 // roomFinder tells Spillback which peers have room for the tasks of a template. Where it does not know, it asks the
 // peer for a capacity report. It never assigns a task, and its state is in the links and the templates.
 type roomFinder struct {
 	*kernel.Shared
-	recorder *recorder.Recorder
-	peers    *peers.Links
-	remote   *remoteobjects.Table
-	nodes    *NodeDirectory
+	peers  *peers.Links
+	remote *remoteobjects.Table
+	nodes  *NodeDirectory
 }
 
 // capacityAt returns how many more tasks of a template the peer of a link accepts. If there is no free capacity, it
@@ -104,7 +102,7 @@ func (rf *roomFinder) plainPeer(t *kernel.Template, since int64) (_ *kernel.Link
 	p := &searchOf(t).preference
 	plain, known := p.plainNodes(t, rf.nodes, rf.Shared)
 	if !known || len(plain) == 0 {
-		return nil, !known && rf.recorder.Available()
+		return nil, !known && !rf.nodes.isOverdue()
 	}
 	for _, l := range t.Job.Links {
 		if _, ok := plain[l.Node]; !ok {

@@ -50,6 +50,10 @@ var errReopened = errors.New("the watch is opened again for a new topic")
 // The topics that are added meanwhile share that request.
 const reopenPause, reopenPausePerTopic = time.Millisecond, 20 * time.Microsecond
 
+// overdueAfter is how long a decision waits for the records of a new topic, if it can also do without them. The servers
+// need a majority to read them.
+const overdueAfter = time.Second
+
 // Watch follows the topics that this node needs of one table (ADR 78). Package watch decides what to ask for.
 //
 // All methods but Run need the lock.
@@ -57,11 +61,15 @@ type Watch struct {
 	sh     *Shared
 	cursor *watch.Cursor
 	reopen func() // ends the open stream; nil if there is none, or if its end is scheduled
+
+	onOverdue func()
+	awaiting  *time.Timer // nil unless a topic has been missing since the watch last read records
+	overdue   bool
 }
 
 // NewWatch returns a watch of some topics of a table.
 func NewWatch(sh *Shared, table mobulav1.Table, topics ...topic.Topic) *Watch {
-	w := &Watch{sh: sh, cursor: watch.New(table)}
+	w := &Watch{sh: sh, cursor: watch.New(table), onOverdue: func() {}}
 	for _, t := range topics {
 		w.cursor.Need(t)
 	}
@@ -72,7 +80,29 @@ func NewWatch(sh *Shared, table mobulav1.Table, topics ...topic.Topic) *Watch {
 func (w *Watch) Need(t topic.Topic) (held bool) {
 	held = w.cursor.Need(t)
 	w.reopenIfOutdated()
+	if !held && w.awaiting == nil {
+		w.await()
+	}
 	return held
+}
+
+// OnOverdue has f called with the lock when the watch becomes overdue. It must be called before Run.
+func (w *Watch) OnOverdue(f func()) { w.onOverdue = f }
+
+// IsOverdue reports whether the watch has read no records for overdueAfter, although a topic is missing.
+func (w *Watch) IsOverdue() bool { return w.overdue }
+
+func (w *Watch) await() {
+	var timer *time.Timer
+	timer = time.AfterFunc(overdueAfter, func() {
+		w.sh.Loop.Locked(func() {
+			if w.awaiting == timer && !w.sh.Loop.Closing() {
+				w.overdue = true
+				w.onOverdue()
+			}
+		})
+	})
+	w.awaiting = timer
 }
 
 // Drop removes a topic.
@@ -96,6 +126,10 @@ func (w *Watch) Run(ctx context.Context, apply func(watch.Update)) {
 	FollowStream(ctx, w.sh, w.open, func(m *mobulav1.WatchRecordsResponse) {
 		w.sh.Loop.Locked(func() {
 			if u, ok := w.cursor.OnMessage(m); ok {
+				if len(u.Read) > 0 && w.awaiting != nil {
+					w.awaiting.Stop()
+					w.awaiting, w.overdue = nil, false
+				}
 				apply(u)
 			}
 			w.reopenIfOutdated()
