@@ -126,7 +126,9 @@ func (v version2) moveBack(from, to string) error {
 	for _, top := range nodeDirs(to) {
 		if top != v.Memory {
 			heir := filepath.Join(top, othersName)
-			_ = makeGroup(heir) // It exists, unless its node has died.
+			if err := makeGroup(heir); err != nil && !errors.Is(err, fs.ErrExist) { // It is gone if its node has died.
+				return err
+			}
 			return moveAll(from, heir)
 		}
 	}
