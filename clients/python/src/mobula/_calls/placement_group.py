@@ -63,7 +63,11 @@ class PlacementGroup(PlacementGroupBase):
         return _same.options(num_cpus=0, scheduling_strategy=strategy).remote(self)
 
     def wait(self, timeout_seconds: float = 30) -> bool:
-        """Waits for the resources, and reports whether they were reserved within ``timeout_seconds``."""
+        """Waits for the resources, and reports whether they were reserved within ``timeout_seconds``.
+
+        Raises:
+            TaskPlacementGroupRemoved: if the group has been removed.
+        """
         try:
             get(self.ready(), timeout=timeout_seconds)
         except GetTimeoutError:
