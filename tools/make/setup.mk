@@ -99,17 +99,23 @@ endef
 # locked-environment installs exactly the dependency groups $(1).
 locked-environment = $(call python-environment,tools/python-pins.sh $(1),--no-deps)
 
+# The groups libraries and docs have no pins for an older Python, so their environments would be empty.
+.PHONY: recent-python
+recent-python:
+	@wanted=$$(<.python-version); $(PYTHON) -c "import sys; sys.exit(sys.version_info < ($${wanted/./,}))" || \
+	  { echo "this target needs Python $$wanted, but $(PYTHON) is $$($(PYTHON) --version): add PYTHON=python$$wanted" >&2; exit 1; }
+
 .venv/dependencies: $(PYTHON_LOCK) | .bin/uv.built
 	$(call locked-environment,test lint)
 
-.venv-libraries/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+.venv-libraries/dependencies: $(PYTHON_LOCK) | .bin/uv.built recent-python
 	$(call locked-environment,libraries)
 
 .venv-debian/dependencies: private PYTHON := /usr/bin/python3
 .venv-debian/dependencies: $(PYTHON_LOCK) | .bin/uv.built
 	$(call locked-environment,test lint)
 
-.venv-docs/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+.venv-docs/dependencies: $(PYTHON_LOCK) | .bin/uv.built recent-python
 	$(call locked-environment,docs)
 
 # The extension runs on no Python that is older than its headers.

@@ -4,6 +4,7 @@ import os
 import re
 import subprocess
 
+import pytest
 from project import ROOT
 
 
@@ -33,6 +34,21 @@ def test_the_commands_of_the_readme_set_no_flag_that_makes_go_compile_again():
     commands = make("--dry-run", "demo", "test")
     assert "gotestsum" in commands
     assert not re.findall(r"-gcflags|-tags|-race|-cover\b|CGO_ENABLED=", commands)
+
+
+@pytest.mark.parametrize("environment", [".venv-libraries", ".venv-docs"])
+def test_an_environment_without_pins_for_an_old_python_is_refused(environment, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text("import sys; sys.version_info = (3, 11, 0)")
+    # Without the flag, make could install uv into this test's cache, and link the checkout to it.
+    command = [
+        "make",
+        "--old-file=.bin/uv.built",
+        f"{environment}/dependencies",
+        f"PYTHON=PYTHONPATH={tmp_path} python3",
+    ]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120)
+    assert done.returncode != 0
+    assert f"needs Python {(ROOT / '.python-version').read_text().strip()}" in done.stderr
 
 
 def test_a_silent_command_is_reported_until_it_exits():
