@@ -10,7 +10,7 @@ import (
 //
 // Nodes assume that all servers of their own release apply a command in the same way. So raise it when a command gains
 // a field.
-const Release = "0.4.0"
+const Release = "0.5.0"
 
 const (
 	modulePath = "github.com/mobula-dev/mobula"

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from importlib.metadata import Distribution, DistributionFinder
     from types import ModuleType
 
-_VERSION = "0.4.0"
+_VERSION = "0.5.0"
 _NO_RAY = "MOBULA_RAY=0 selects Ray, but Ray is not installed"
 
 

@@ -23,7 +23,7 @@ import type { Relay } from "./relay.js";
 import { ROLE_VARIABLES, ROLE_VERSION } from "./role.js";
 
 export const PROTOCOL_VERSION = 1;
-export const BUILD = "mobula 0.4.0 (TypeScript)";
+export const BUILD = "mobula 0.5.0 (TypeScript)";
 
 /** The connection to a node on which a session can be opened. */
 export interface Connection {
