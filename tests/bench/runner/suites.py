@@ -205,7 +205,7 @@ SUITES = {
     "simulation": Suite(
         [
             Step("Mobula", "all cases", [str(BUILT / "simulation")]),
-            *(drop_in(f"scaling/members.py members {nodes}") for nodes in (10, 40)),
+            *(script("Mobula", f"scaling/members.py members {nodes}", PYTHONPATH=WITH_HOSTS) for nodes in (10, 40)),
         ],
         build=[go_build("simulation")],
     ),

@@ -110,11 +110,14 @@ def machine_seconds() -> float:
     return (user + nice + system + irq + softirq) / os.sysconf("SC_CLK_TCK")
 
 
+def process_seconds(pid: int) -> float:
+    """Returns the CPU time that a process has used, without its children."""
+    return time.clock_gettime(~pid << 3 | 2)  # This is the clock that clock_getcpuclockid returns on Linux.
+
+
 def node_seconds(nodes: Iterable[Any]) -> float:
     """Returns the CPU time that the processes of nodes have used, without their workers."""
-    pids = [node.all_processes["raylet"][0].process.pid for node in nodes]
-    # This is the clock that clock_getcpuclockid returns on Linux.
-    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+    return sum(process_seconds(node.all_processes["raylet"][0].process.pid) for node in nodes)
 
 
 def shares(size: str) -> None:
