@@ -164,8 +164,8 @@ func (ps *Peers) explainAtOwner(ctx context.Context, subject []byte) (*mobulav1.
 	})
 	if found == nil {
 		return nil, status.Errorf(codes.NotFound,
-			"no node knows %x: it never existed, or nothing refers to it any more%s", subject,
-			missingNodesText(coverage))
+			"no node knows %x as a task, an actor or an object: it is something else, it never existed, "+
+				"or nothing refers to it any more%s", subject, missingNodesText(coverage))
 	}
 	return found, nil
 }
