@@ -39,6 +39,8 @@ def test_errors_list_the_packages_that_the_extra_declares(extra: str) -> None:
     ("module", "program", "package"),
     [
         ("pyarrow", "from mobula.data._lazy import pa; pa.table", "pyarrow"),
+        ("pyarrow", "from mobula import data; data.read_text('.')", "pyarrow"),
+        ("pyarrow", "from mobula import data; data.read_new_files('.', data.read_text)", "pyarrow"),
         ("gymnasium", "from mobula.rl import MultiAgentEnv", "gymnasium"),
         ("starlette", "import mobula.serve._requests", "starlette"),
         ("opentelemetry", "from mobula._calls.tracing import open_tracer; open_tracer('driver')", "opentelemetry-sdk"),

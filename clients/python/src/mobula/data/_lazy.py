@@ -6,7 +6,7 @@ import importlib
 import sys
 from typing import TYPE_CHECKING, Any
 
-__all__ = ["is_frame", "is_instance", "np", "pa", "pc", "pd"]
+__all__ = ["fs", "is_frame", "is_instance", "np", "pa", "pc", "pd"]
 
 from mobula._library_api.extras import missing
 
@@ -33,10 +33,11 @@ if TYPE_CHECKING:
     import numpy as np
     import pandas as pd
     import pyarrow as pa
+    from pyarrow import fs
 
     pc: Any  # its functions are made when it is imported, so type checkers do not know them
 else:
-    np, pd, pa, pc = map(_Module, ("numpy", "pandas", "pyarrow", "pyarrow.compute"))
+    np, pd, pa, pc, fs = map(_Module, ("numpy", "pandas", "pyarrow", "pyarrow.compute", "pyarrow.fs"))
 
 
 def is_instance(value: object, package: str, name: str) -> bool:

@@ -14,6 +14,7 @@ from mobula._library_api.ray_options import ray_keywords, refuse_attributes
 from mobula._library_api.runtime import first_unshared, gateway
 from mobula._library_api.storage import TRANSIENT_ERRORS, Resolver, Store, Uri, at_once, redact
 from mobula.data._io import copied
+from mobula.data._lazy import fs
 
 if TYPE_CHECKING:
     from pyarrow.fs import FileInfo, FileSystem
@@ -54,8 +55,6 @@ class Places:
     """
 
     def __init__(self, filesystem: FileSystem | None, retried: Sequence[str] = TRANSIENT_ERRORS) -> None:
-        from pyarrow import fs
-
         self._is_given = filesystem is not None
         self._retried = tuple(retried)
         self._resolver = Resolver()
