@@ -131,9 +131,9 @@ class FileFeed:
             if (size := sizes.get(file.hash)) not in (None, file.size):
                 raise StreamError(
                     f"{self._folder}/{file.name} had {size:,} bytes when the stream took it, and now has "
-                    f"{file.size:,}, so some of its rows may not have been read. Move it out of the folder, or rename "
-                    "it to read all of it again. Write each file under a name that starts with a dot, and then give it "
-                    "a name that no file has had"
+                    f"{file.size:,}, so the committed rows of that file may not be all of its rows. Move it out of the "
+                    "folder. If you only rename it, the sink gets the committed rows again. Write each file under a "
+                    "name that starts with a dot, and then give it a name that no file has had"
                 )
 
     def _arrivals(self, files: Sequence[_Listed]) -> dict[str, int]:

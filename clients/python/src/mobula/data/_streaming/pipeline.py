@@ -55,8 +55,9 @@ def _check(node: Node) -> None:
             "joined with a bounded dataset, and only if the result has no rows of that dataset alone"
         )
     raise ValueError(
-        f"a stream cannot have the operator {node.name}, because it needs state across batches: its result depends on "
-        "other rows, or on the number of a row. To apply it within each batch, do so in the sink. "
+        f"a stream cannot have the operator {node.name} in its plan, because it needs state across batches: as with "
+        "sort, groupby, distinct and limit, its result depends on other rows, or on the number of a row. "
+        "To apply it within each batch, do so in the sink. "
         "For totals over all batches, let the sink call a durable actor"
     )
 
