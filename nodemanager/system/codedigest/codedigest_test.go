@@ -65,6 +65,16 @@ func TestAProgramDiffersByItsCodeAndNotByItsFolder(t *testing.T) {
 	}
 }
 
+func TestAProgramDiffersByTheTagsOfItsTypes(t *testing.T) {
+	t.Parallel()
+	long.Test(t, "it builds two programs")
+	dir := t.TempDir()
+	tagged := func(tag string) string { return build(t, dir, "app", "panic(struct{ A int `"+tag+"` }{})") }
+	if first, second := tagged("a"), tagged("b"); !Differ(first, second) {
+		t.Errorf("%q and %q do not differ", first, second)
+	}
+}
+
 func TestAModuleDiffersByItsTextAndNotByItsFolder(t *testing.T) {
 	t.Parallel()
 	for name, digest := range map[string]func(dir, text string) string{

@@ -11,8 +11,8 @@ import (
 // main package.
 //
 // A hash of the whole file would not do, because the file contains the folder and the commit of its build. The first
-// digest covers the names and sizes of the functions. The second covers the instructions and constants. Those contain
-// addresses, which a longer folder name may move, so its method includes the addresses.
+// digest covers the names and sizes of the functions. The second covers the instructions, constants and types. Those
+// contain addresses, which a longer folder name may move, so its method includes the addresses.
 func Program(file io.ReaderAt) string {
 	elf := readSections(file)
 	table := elf.content(".gopclntab")
@@ -32,9 +32,13 @@ func Program(file io.ReaderAt) string {
 	before, after, _ := bytes.Cut(elf.content(".rodata"), info)
 	layout := fmt.Append(nil, len(info), elf.address(".text"), elf.address(".rodata"), elf.address(".noptrdata"),
 		elf.address(".bss"))
+	// Since Go 1.27, the types are not among the constants. They follow the table, which has the names of the folders.
+	if types := elf.address(".go.type"); types != 0 {
+		layout = fmt.Append(layout, " ", types)
+	}
 	return fmt.Sprintf("functions-%s:%s instructions-%s:%s",
 		sum(elf.machine, mainPackage), sum(table[names:namesEnd], table[entries:entries+8*count]),
-		sum(elf.machine, mainPackage, layout), sum(elf.content(".text"), before, after))
+		sum(elf.machine, mainPackage, layout), sum(elf.content(".text"), before, after, elf.content(".go.type")))
 }
 
 // sections reads a little-endian ELF file of 64 bits. Package debug/elf would add a megabyte to every program.
