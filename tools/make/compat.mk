@@ -26,10 +26,9 @@
 .bin/dlv.built:
 	@$(FAST_GO) tools/cached.sh dlv '' 'GOBIN="$$PREFIX" go install github.com/go-delve/delve/cmd/dlv@v1.28.0'
 
-# aiobotocore needs python-dateutil 2.
+# s3fs needs the version of fsspec that uv.lock has.
 .venv-storage/dependencies: $(PYTHON_LOCK) | .bin/uv.built
-	$(call python-environment,tools/python-pins.sh test | grep -v '^python-dateutil==', \
-	  aiobotocore==3.11.0 botocore==1.44.23 fsspec==2026.9.0 s3fs==2026.9.0)
+	$(call python-environment,tools/python-pins.sh test,aiobotocore==3.12.0 botocore==1.45.11 s3fs==2027.1.0)
 
 node-test-%: python typescript go-actors ## Run the quick tests of the TypeScript client on conda-forge's Node.js %. It needs micromamba.
 	@tools/cached.sh node-$* '' 'micromamba create --quiet --yes --prefix "$$PREFIX/node-$*" --channel conda-forge nodejs=$*'
