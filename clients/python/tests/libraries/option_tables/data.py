@@ -373,7 +373,7 @@ TABLE = Table(
         "ParquetSink DeltaSink": {"filesystem": Tested("test_a_bucket_has_each_batch_once_after_a_crash_and_a_race")},
         "ParquetSink": {"schema compression": Tested("test_the_file_has_the_given_schema_and_compression")},
         "DeltaSink": {
-            "_check_unused() _example_file()": Tested(
+            "_check_unused() _example_files()": Tested(
                 "test_a_delta_table_must_lie_outside_the_source_and_lack_the_next_batch"
             ),
             "partition_by schema_mode": Tested("test_the_options_of_a_delta_table_apply"),

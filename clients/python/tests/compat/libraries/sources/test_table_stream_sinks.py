@@ -151,6 +151,8 @@ def test_the_options_of_a_delta_table_apply(tmp_path):
 
 def test_a_delta_table_must_lie_outside_the_source_and_lack_the_next_batch(tmp_path):
     sink = NewDelta(tmp_path).sink()
+    [(_, example)] = sink._example_files()
+    assert example.startswith(str(tmp_path))
     with pytest.raises(ValueError, match="its own output"):
         streaming.Stream(data.read_new_files(tmp_path, data.read_parquet), sink, tmp_path / "_position")
     sink.write(rows_of(0), batch(0))
