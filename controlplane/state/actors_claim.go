@@ -12,6 +12,19 @@ func (s *State) knowsClaims() bool { return s.version == 0 || s.version >= 4 }
 // knowsUnclaimed reports whether the rules of the entry protect an actor that no node has begun to start.
 func knowsUnclaimed(s *State) bool { return s.version == 0 || s.version >= 6 }
 
+// knowsLateReleases reports whether the rules of the entry lose an actor that its owner releases after its host's loss.
+func knowsLateReleases(s *State) bool { return s.version == 0 || s.version >= 10 }
+
+// hasLostItsHost reports whether an actor has gone back to its owner because its latest host is dead.
+func hasLostItsHost(s *State, a *mobulav1.ActorRecord) bool {
+	host := a.GetCause().GetNode()
+	if host == nil || a.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_ALIVE || !knowsLateReleases(s) {
+		return false
+	}
+	_, gone := s.liveNode(host)
+	return gone != nil
+}
+
 // awaitClaim notes in a new version of a record that the incarnation has no host yet.
 func awaitClaim(s *State, a *mobulav1.ActorRecord) {
 	a.Unclaimed = a.GetMaxRestarts() != 0 && knowsUnclaimed(s)
@@ -47,7 +60,13 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 		next.Home = actor.GetNode()
 	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && durableStatesOf(s).guards(actor):
 		return about(ok(), durableStatesOf(s).giveUp(actor, "its owner has released it", node.GetRef()))
-	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner: // The host was lost, and nobody wants the actor any more.
+	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && hasLostItsHost(s, actor):
+		// The host may have passed the handle on. So a holder can take the actor over, as if the release had come first.
+		next.Node, next.Home = actor.GetCause().GetNode(), actor.GetCause().GetNode()
+		return about(ok(), restorableOf(s).loseActor(next, &mobulav1.Cause{
+			Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: actor.GetCause().GetMessage(), Node: next.GetNode(),
+		}))
+	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner: // No node runs the actor, and nobody wants it any more.
 		s.releaseName(actor)
 		return about(ok(), s.finalizeActor(actor,
 			&mobulav1.Cause{Kind: mobulav1.CauseKind_CAUSE_KIND_EXITED, Message: "no handle of it was left"}))

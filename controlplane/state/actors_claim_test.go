@@ -97,3 +97,27 @@ func TestAReleasedActorDoesNotWaitForItsFormerOwner(t *testing.T) {
 		}
 	}
 }
+
+func TestAHolderCanTakeOverAReleasedActorWhoseHostIsLost(t *testing.T) {
+	t.Parallel()
+	for name, commands := range map[string][]*mobulav1.Command{
+		"the release comes first": {actorAlive(claimed, 1, 3, 1), claim(claimRelease, 2, 0), nodeDead(3, 1)},
+		"the loss comes first":    {actorAlive(claimed, 1, 3, 1), nodeDead(3, 1), claim(claimRelease, 2, 0)},
+		"the start is unrecorded": {nodeDead(3, 1), claim(claimRelease, 2, 0)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := claimedRig(t)
+			for _, c := range commands {
+				r.ok(c)
+			}
+			r.ok(&mobulav1.Command{Kind: &mobulav1.Command_InheritActor{InheritActor: &mobulav1.InheritActor{
+				ActorId: id16(claimed), From: id16(3), Node: ref(4, 1),
+			}}})
+			if a := r.restore().actor(claimed); !proto.Equal(a.GetHome(), ref(4, 1)) ||
+				a.GetRestarts()-a.GetSpared() != 1 {
+				t.Errorf("node 4 has not restarted the actor with one counted restart: %v", a)
+			}
+		})
+	}
+}

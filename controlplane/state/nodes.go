@@ -126,7 +126,9 @@ func (s *State) endEpoch(node *mobulav1.NodeRecord, kind mobulav1.CauseKind, why
 		case owned && s.knowsClaims() && actor.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_ALIVE:
 			// The owner knows whether it may have started.
 			next := proto.CloneOf(actor)
-			next.Node = owner.GetRef()
+			if next.Node = owner.GetRef(); knowsLateReleases(s) {
+				next.Cause = cause
+			}
 			s.putActor(next)
 		case owned && mayRestart(actor, restartCause.GetKind()):
 			s.restartActor(actor, restartCause, owner.GetRef())

@@ -6,8 +6,10 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
@@ -73,5 +75,24 @@ func TestFixedFaultsStayFixed(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The creator drops its handle while a third node keeps it. The loss of the host may come before or after the commits
+// of the release and of the host's claim, and the holder may read the record before any of them.
+func TestAHolderRestartsAnActorWheneverItsHostIsLostAroundItsRelease(t *testing.T) {
+	t.Parallel()
+	e := readExamples(t, "testdata/fixed")["a-host-is-lost-while-its-owner-releases-the-actor"]
+	r := newRunner(t)
+	for i := range uint64(200) {
+		s := *e.Scenario
+		s.Seed += i
+		s.Faults = slices.Clone(s.Faults)
+		s.Faults[0].Delay = time.Duration(i) * 500 * time.Microsecond
+		if outcome, _ := r.run(&s, Silent); len(outcome.Violations) > 0 {
+			_, trace := r.run(&s, Messages)
+			t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
+				outcome.Violations[0].Text, &s, trace)
+		}
 	}
 }

@@ -41,6 +41,8 @@ type ActorHandover struct {
 	orphans      *execution.OrphanTable
 	lineage      *remoteobjects.Lineage
 	replace      *ReplaceSteps
+
+	releasing map[id.Object]bool // the handles of the actors whose release has not been committed yet
 }
 
 // Claim records that this node runs an actor for another owner. The owner records an unnamed actor in the background,
@@ -79,9 +81,16 @@ func (ah *ActorHandover) Claim(a *kernel.Actor) {
 // host.
 func (ah *ActorHandover) release(a *kernel.Actor) {
 	if a.IsRecorded() {
-		ah.send(a, &mobulav1.ClaimActor{Kind: mobulav1.ClaimActor_KIND_RELEASE}, func(mobulav1.ResultCode) {})
+		handle := a.Handle.ID
+		ah.releasing[handle] = true
+		ah.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: &mobulav1.ClaimActor{
+			ActorId: a.ID[:], Kind: mobulav1.ClaimActor_KIND_RELEASE, Node: ah.NodeRef(),
+		}}}, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) { delete(ah.releasing, handle) })
 	}
 }
+
+// isReleasing reports whether the record of a handle's actor may still name this node, although it has released it.
+func (ah *ActorHandover) isReleasing(handle id.Object) bool { return ah.releasing[handle] }
 
 // send records a claim. It calls then with the answer, unless the actor has died by then.
 func (ah *ActorHandover) send(a *kernel.Actor, m *mobulav1.ClaimActor, then func(mobulav1.ResultCode)) {

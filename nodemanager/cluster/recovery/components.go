@@ -49,7 +49,7 @@ func New(
 	}
 	c.Handover = &ActorHandover{
 		Shared: k.Shared, recorder: k.Recorder, workers: w.Table, actors: x.Actors, remoteActors: f.RemoteActors,
-		peers: p.Links, settler: p.Settler, orphans: x.Orphans, lineage: r.Lineage,
+		peers: p.Links, settler: p.Settler, orphans: x.Orphans, lineage: r.Lineage, releasing: make(map[id.Object]bool),
 	}
 	c.OwnerTransfers = &OwnerTransfers{
 		Shared: k.Shared, overflow: o.Overflow, recorder: k.Recorder, artifacts: k.Artifacts, objects: o.Table,
@@ -64,8 +64,8 @@ func New(
 	c.Renewer = &HoldRenewer{
 		Shared: k.Shared, objects: o.Table, aliases: r.Aliases, actors: x.Actors, peers: p.Links, remote: r.Table,
 		remoteActors: f.RemoteActors, lenders: r.Lenders, settler: p.Settler, copies: r.Copies, lineage: r.Lineage,
-		claimer: claimer, ownerTransfers: c.OwnerTransfers, byObject: make(map[*ownership.Object]*renewal),
-		queues: make(map[peerref.Ref][]*renewal),
+		claimer: claimer, ownerTransfers: c.OwnerTransfers, handover: c.Handover,
+		byObject: make(map[*ownership.Object]*renewal), queues: make(map[peerref.Ref][]*renewal),
 	}
 	c.Renewer.upstreams = &upstreamWatcher{
 		Shared: k.Shared, peers: p.Links, remote: r.Table, locations: r.Locations, renewer: c.Renewer,

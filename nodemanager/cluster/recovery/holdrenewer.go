@@ -47,6 +47,7 @@ type HoldRenewer struct {
 	lineage        *remoteobjects.Lineage
 	claimer        *objectClaimer
 	ownerTransfers *OwnerTransfers
+	handover       *ActorHandover
 	upstreams      *upstreamWatcher
 
 	byObject map[*ownership.Object]*renewal

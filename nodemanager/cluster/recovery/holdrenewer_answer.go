@@ -25,6 +25,8 @@ func (hr *HoldRenewer) OnQuery(s *kernel.Session, q *mobulav1.Query, r *mobulav1
 	i := 0
 	for oid := range ids {
 		switch o := hr.objects.Lookup(s, oid); {
+		case len(stamps) == 0 && hr.handover.isReleasing(oid): // The record will say who can restart the actor.
+			r.PendingObjectIds = append(r.PendingObjectIds, oid[:]...)
 		case o == nil:
 		case len(stamps) > 0 && !hr.copies.Answer(o, stamps[i], &elsewhere):
 		case len(stamps) == 0 && !hr.mayLend(o, r, &elsewhere):

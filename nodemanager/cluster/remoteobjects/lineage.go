@@ -105,13 +105,16 @@ func (lg *Lineage) persist(l *kernel.Link, refs []*ownership.Object) {
 
 // awaitActorRecords makes later frames on l wait until the actors have records, if some refs are handles of actors that
 // this node hosts for a third node. The peer takes this node for their owner. After the loss of this node, only an
-// actor's record can lead it to the node that restarts the actor.
+// actor's record can lead it to the node that restarts the actor. If that node has dropped its handle by then, the peer
+// needs the lineage record to restart the actor itself.
 func (lg *Lineage) awaitActorRecords(l *kernel.Link, refs []*ownership.Object) {
-	if l.Session != nil && slices.ContainsFunc(refs, func(o *ownership.Object) bool {
-		owner := SubmitterOf(o)
-		return IsHandleOfLocal(o) && owner != nil && owner.Node != l.Node &&
-			kernel.TaskOfObject(o).Target().Recorded > lg.recorder.Committed()
-	}) {
+	var latest uint64
+	for _, o := range refs {
+		if owner := SubmitterOf(o); IsHandleOfLocal(o) && owner != nil && owner.Node != l.Node && l.Session != nil {
+			latest = max(latest, kernel.TaskOfObject(o).Target().Recorded, lg.Write(o).Change())
+		}
+	}
+	if latest > lg.recorder.Committed() {
 		lg.barrier.Hold(l.Session)
 	}
 }

@@ -58,6 +58,18 @@ var reverts = []revert{
 		"nodemanager/cluster/remoteobjects/table_owners.go", "\trt.lineage.awaitActorRecords(l, refs)\n", "",
 	},
 	{
+		"a holder has the spec of a released actor", "nodemanager/cluster/remoteobjects/lineage.go",
+		".Recorded, lg.Write(o).Change())", ".Recorded)",
+	},
+	{
+		"a holder waits for the record of a released actor", "nodemanager/cluster/recovery/actorhandover.go",
+		"{ return ah.releasing[handle] }", "{ return false }",
+	},
+	{
+		"a released actor is lost with its host", "controlplane/state/actors_claim.go",
+		"isOwner && hasLostItsHost(s, actor):", "false:",
+	},
+	{
 		"a node reports a death only after its renewals", "nodemanager/cluster/peers/deathsettler.go",
 		"if ds.Loop.Now()-u.since < int64(ds.Limits.Settle) {", "if u == nil {",
 	},
