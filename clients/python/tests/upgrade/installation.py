@@ -12,7 +12,6 @@ from support.nodes import environment
 
 ROOT = Path(__file__).resolve().parents[4]
 PROGRAMS = Path(__file__).resolve().with_name("testdata")
-NPM_PACKAGES = ROOT / "clients/typescript/node_modules"
 
 
 class Release:
@@ -27,14 +26,14 @@ class Release:
 
     @classmethod
     def from_history(cls, binary, directory):
-        """Builds the commit with which the program's name ends. It uses the current npm packages."""
+        """Builds the commit with which the program's name ends. It uses the npm packages of that commit."""
         source = directory / "source"
         source.mkdir()
         archive = subprocess.check_output(["git", "archive", binary.rpartition("-")[2]], cwd=ROOT)
         subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
         shutil.copytree(PROGRAMS, source / PROGRAMS.relative_to(ROOT), dirs_exist_ok=True)
-        (source / "clients/typescript/node_modules").symlink_to(NPM_PACKAGES)
-        subprocess.run(["npm", "run", "--silent", "build"], cwd=source / "clients/typescript", check=True)
+        for arguments in ["ci", "--ignore-scripts", "--no-audit", "--no-fund"], ["run", "--silent", "build"]:
+            subprocess.run(["npm", *arguments], cwd=source / "clients/typescript", check=True)
         return cls(binary, source, directory)
 
 
@@ -65,7 +64,7 @@ class Installation:
         )
         shutil.copytree(release.source / "clients/typescript/dist", npm_package / "dist")
         shutil.copy(release.source / "clients/typescript/package.json", npm_package)
-        (npm_package / "node_modules").symlink_to(NPM_PACKAGES)
+        (npm_package / "node_modules").symlink_to(release.source / "clients/typescript/node_modules")
         (self.directory / "go/journal").unlink(missing_ok=True)
         shutil.copy(release.go_program, self.directory / "go/journal")
 
