@@ -55,8 +55,9 @@ cgroup2-test: .bin/vm.built ## Test control groups of version 2 in a virtual mac
 	@tests/greedy/vm.sh .bin/vm
 
 .PHONY: dependencies-test
-dependencies-test: python ## Test the wheel with the lowest and the newest allowed version of every dependency.
-	@$(call pytest-in,.venv) $(PYTHON_PATHS)
+dependencies-test: python .venv-oldest/built ## Test the wheel with the lowest and the newest allowed version of every dependency.
+	@$(call pytest-in,.venv-oldest) -k 'not newest' $(PYTHON_PATHS)
+	@$(call pytest-in,.venv) -k newest $(PYTHON_PATHS)
 
 .PHONY: conda-environments-test
 conda-environments-test: python ## Run tasks in runtime environments of conda. It needs micromamba.
@@ -103,16 +104,16 @@ ray-api-test: python .venv-libraries/built ## Compare the API with that of Ray's
 	@$(call pytest-in,.venv-libraries) $(PYTHON_PATHS)
 
 .PHONY: switch-test
-switch-test: python ## Install and remove mobula-ray beside Ray in every order, and run packages that require Ray. It needs the git history.
-	@$(call pytest-in,.venv) $(PYTHON_PATHS)
+switch-test: python .venv-oldest/built ## Install and remove mobula-ray beside Ray in every order, and run packages that require Ray. It needs the git history.
+	@$(call pytest-in,.venv-oldest) $(PYTHON_PATHS)
 
 .PHONY: third-party-test
-third-party-test: python ## Run packages from PyPI that are written for Ray.
-	@$(call pytest-in,.venv) $(PYTHON_PATHS)
+third-party-test: python .venv-oldest/built ## Run packages from PyPI that are written for Ray.
+	@$(call pytest-in,.venv-oldest) $(PYTHON_PATHS)
 
 .PHONY: llm-test
-llm-test: python ## Start frameworks for language models on two nodes with declared GPUs.
-	@$(call pytest-in,.venv) $(PYTHON_PATHS)
+llm-test: python .venv-oldest/built ## Start frameworks for language models on two nodes with declared GPUs.
+	@$(call pytest-in,.venv-oldest) $(PYTHON_PATHS)
 
 .PHONY: oracles-test
 oracles-test: python $(RAY_NEEDS) ## Compare random programs with real Ray. SEED=N repeats a run.

@@ -115,6 +115,11 @@ recent-python:
 .venv-debian/dependencies: $(PYTHON_LOCK) | .bin/uv.built
 	$(call locked-environment,test lint)
 
+# The lowest versions of the dependencies, and many packages that are written for Ray, have no build for a recent Python.
+.venv-oldest/dependencies: private PYTHON := python3.11
+.venv-oldest/dependencies: $(PYTHON_LOCK) | .bin/uv.built
+	$(call locked-environment,test)
+
 .venv-docs/dependencies: $(PYTHON_LOCK) | .bin/uv.built recent-python
 	$(call locked-environment,docs)
 
@@ -158,7 +163,8 @@ PYTHON_PROJECT := clients/python/pyproject.toml clients/python/hatch_build.py
 .venv-libraries/built: .venv-libraries/dependencies $(PYTHON_PROJECT) | python
 	$(python-package)
 
-.venv-%/built: .venv-%/dependencies $(PYTHON_PROJECT) | python
+# An older Python cannot load the extension that .venv has built, so its installation is repeated after that one.
+.venv-%/built: .venv-%/dependencies .venv/built | python
 	$(python-package)
 
 .PHONY: python

@@ -1,6 +1,7 @@
 """The package works with the lowest and the newest version that it allows of each dependency.
 
-Run these tests on Python 3.11, because some of the lowest versions have no wheels for later Pythons.
+Some of the lowest versions have no wheels for a Python after 3.11, and some of the newest have none for 3.11. So make
+runs the tests with "newest" in their names on the current Python, and the others on 3.11.
 """
 
 from __future__ import annotations
