@@ -91,7 +91,11 @@ func TestGoTestIncludesWorkers(t *testing.T) {
 		t.Error("the coverage profile lacks count.go")
 	}
 
-	m.Go(t, "test", "-vet=off", "-ldflags=-w", "-race", "-c", "-o", "count.test", ".")
+	// make turns cgo off, which the race detector needs. Without -trimpath, the other race tests share their packages.
+	if r := m.Run(t, "", []string{"CGO_ENABLED=1"}, "go", "test", "-vet=off", "-ldflags=-w", "-trimpath=false", "-race",
+		"-c", "-o", "count.test", "."); r.Err != nil {
+		t.Fatalf("build the test with the race detector: %v\n%s%s", r.Err, r.Stdout, r.Stderr)
+	}
 	for test, want := range map[string]string{
 		"TestClean": "", "TestRaceWithCheckedResult": "the call failed", "TestRaceWithIgnoredResult": "count.go:",
 	} {
