@@ -155,6 +155,8 @@ def learnt(algorithm):
     return weights(algorithm).tobytes()
 
 
+# Gymnasium's Acrobot calls NumPy in a way whose result will change.
+@pytest.mark.filterwarnings("ignore:np.append converted:FutureWarning:gymnasium.envs.classic_control.acrobot")
 @pytest.mark.quick_cases(
     "PPO lr", "PPO lr_schedule", "A3C lr", "A3C use_gae", "DQN lr", "DQN gamma", "ES lr", "ES episodes_per_batch"
 )
