@@ -174,9 +174,11 @@ def versions():
     return cloudpickle.__version__, google.protobuf.__version__
 print("got", *ray.get(versions.remote()))
 """)
-    install = "uv pip install --no-config --python e cloudpickle==2.2.1 protobuf==3.20.3"
+    # Earlier versions of cloudpickle cannot pickle any function on Python 3.14.
+    cloudpickle = "2.2.1" if sys.version_info < (3, 14) else "3.1.1"
+    install = f"uv pip install --no-config --python e cloudpickle=={cloudpickle} protobuf==3.20.3"
     command = f"python -m venv --without-pip e && unset UV_CONFIG_FILE && {install} && e/bin/python main.py"
-    assert "got 2.2.1 3.20.3" in submit(head, tmp_path, command)
+    assert f"got {cloudpickle} 3.20.3" in submit(head, tmp_path, command)
 
 
 SETTINGS = """
