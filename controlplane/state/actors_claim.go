@@ -61,7 +61,7 @@ func (s *State) claimActor(c *mobulav1.ClaimActor) *mobulav1.CommandResult {
 	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && durableStatesOf(s).guards(actor):
 		return about(ok(), durableStatesOf(s).giveUp(actor, "its owner has released it", node.GetRef()))
 	case kind == mobulav1.ClaimActor_KIND_RELEASE && isOwner && hasLostItsHost(s, actor):
-		// The host may have passed the handle on. So a holder can take the actor over, as if the release had come first.
+		// The host may have passed the handle on. A holder can take the actor over, as if the release had come first.
 		next.Node, next.Home = actor.GetCause().GetNode(), actor.GetCause().GetNode()
 		return about(ok(), restorableOf(s).loseActor(next, &mobulav1.Cause{
 			Kind: mobulav1.CauseKind_CAUSE_KIND_NODE_LOST, Message: actor.GetCause().GetMessage(), Node: next.GetNode(),

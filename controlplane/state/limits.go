@@ -80,8 +80,8 @@ const (
 //     keeps its name.
 //   - Version 10 lets a detached actor with a durable state wait after every death that nobody has requested. A waiting
 //     actor can be replaced, and a replacement can change the class. A checkpoint records when its state was new. The
-//     result of a commit says how full the table is, and commits that make no state larger have a reserve. An actor that
-//     its owner releases after the loss of its host counts as lost with that host.
+//     result of a commit says how full the table is, and commits that make no state larger have a reserve. An actor
+//     that its owner releases after the loss of its host counts as lost with that host.
 const EntryVersion = 10
 
 // idSize is the length of node, job, actor, task, worker and client ids.
