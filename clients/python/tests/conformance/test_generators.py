@@ -404,3 +404,19 @@ def test_a_retried_generator_shows_no_error_of_an_earlier_attempt(returns, tmp_p
 
     refs = numbers.remote()
     assert [ray.get(ref) for ref in (ray.get(refs) if returns == "dynamic" else refs)] == [0, 1]
+
+
+@pytest.mark.mobula_only("Ray returns the items without the error")
+def test_a_retried_dynamic_generator_ends_with_an_error_that_is_not_retried(tmp_path):
+    @ray.remote(num_cpus=0, num_returns="dynamic", max_retries=1, retry_exceptions=[KeyError])
+    def produce(tried):
+        if not tried.exists():
+            tried.touch()
+            raise KeyError("the first attempt")
+        yield "item"
+        raise ValueError("the second attempt")
+
+    item, error = ray.get(produce.remote(tmp_path / "tried"))
+    assert ray.get(item) == "item"
+    with pytest.raises(ValueError, match="the second attempt"):
+        ray.get(error)

@@ -205,7 +205,11 @@ def stream_program(r, folder, producers):
     if kind == "dynamic":
         options = {"num_returns": "dynamic", "max_retries": retries, "retry_exceptions": retried}
         refs = outcome(ray.remote(produce).options(**options).remote(folder / "attempts", plan))
-        seen.append(refs if isinstance(refs, str) else [outcome(ref) for ref in refs])
+        items = refs if isinstance(refs, str) else [outcome(ref) for ref in refs]
+        # After a retry, Ray loses an error that retry_exceptions does not cover. Mobula has it as the last item.
+        if isinstance(items, list) and (folder / "attempts").stat().st_size > 1:
+            items = [item for item in items if not str(item).startswith("raised ValueError")]
+        seen.append(items)
     else:
         if kind == "task":
             function = ray.remote(produce).options(max_retries=retries, retry_exceptions=retried)
