@@ -51,7 +51,7 @@ var reverts = []revert{
 	},
 	{
 		"a ref is returned only after its record is committed", "nodemanager/cluster/remoteobjects/lineage.go",
-		"if latest > lg.recorder.Committed() {", "if latest > lg.recorder.Committed() && false {",
+		"latest = max(latest, lg.Write(o).Change())", "lg.Write(o)",
 	},
 	{
 		"a host passes a handle on only after the actor is recorded",
