@@ -59,6 +59,16 @@ func readExamples(t *testing.T, dir string) map[string]example {
 	return examples
 }
 
+// requireNoViolation runs a scenario, and fails the test with a trace if an invariant is violated.
+func requireNoViolation(t *testing.T, r *runner, s *scenario.Scenario) {
+	t.Helper()
+	if outcome, _ := r.run(s, Silent); len(outcome.Violations) > 0 {
+		_, trace := r.run(s, Messages)
+		t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
+			outcome.Violations[0].Text, s, trace)
+	}
+}
+
 func TestFixedFaultsStayFixed(t *testing.T) {
 	t.Parallel()
 	for name, e := range readExamples(t, "testdata/fixed") {
@@ -68,11 +78,7 @@ func TestFixedFaultsStayFixed(t *testing.T) {
 			for i := range uint64(40) {
 				s := *e.Scenario
 				s.Seed += i
-				if outcome, _ := r.run(&s, Silent); len(outcome.Violations) > 0 {
-					_, trace := r.run(&s, Messages)
-					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
-						outcome.Violations[0].Text, &s, trace)
-				}
+				requireNoViolation(t, r, &s)
 			}
 		})
 	}
@@ -89,10 +95,6 @@ func TestAHolderRestartsAnActorWheneverItsHostIsLostAroundItsRelease(t *testing.
 		s.Seed += i
 		s.Faults = slices.Clone(s.Faults)
 		s.Faults[0].Delay = time.Duration(i) * 500 * time.Microsecond
-		if outcome, _ := r.run(&s, Silent); len(outcome.Violations) > 0 {
-			_, trace := r.run(&s, Messages)
-			t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
-				outcome.Violations[0].Text, &s, trace)
-		}
+		requireNoViolation(t, r, &s)
 	}
 }
