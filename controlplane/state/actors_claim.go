@@ -12,7 +12,7 @@ func (s *State) knowsClaims() bool { return s.version == 0 || s.version >= 4 }
 // knowsUnclaimed reports whether the rules of the entry protect an actor that no node has begun to start.
 func knowsUnclaimed(s *State) bool { return s.version == 0 || s.version >= 6 }
 
-// knowsLateReleases reports whether the rules of the entry lose an actor that its owner releases after its host's loss.
+// knowsLateReleases reports whether the rules of the entry allow a takeover after a release that follows a host's loss.
 func knowsLateReleases(s *State) bool { return s.version == 0 || s.version >= 10 }
 
 // hasLostItsHost reports whether an actor has gone back to its owner because its latest host is dead.

@@ -91,7 +91,7 @@ func TestGoTestIncludesWorkers(t *testing.T) {
 		t.Error("the coverage profile lacks count.go")
 	}
 
-	// make turns cgo off, which the race detector needs. Without -trimpath, the other race tests share their packages.
+	// The race detector needs cgo, which make turns off. Without -trimpath, Go reuses the other race tests' packages.
 	if r := m.Run(t, "", []string{"CGO_ENABLED=1"}, "go", "test", "-vet=off", "-ldflags=-w", "-trimpath=false", "-race",
 		"-c", "-o", "count.test", "."); r.Err != nil {
 		t.Fatalf("build the test with the race detector: %v\n%s%s", r.Err, r.Stdout, r.Stderr)

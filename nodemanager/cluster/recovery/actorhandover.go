@@ -89,7 +89,7 @@ func (ah *ActorHandover) release(a *kernel.Actor) {
 	}
 }
 
-// isReleasing reports whether the record of a handle's actor may still name this node, although it has released it.
+// isReleasing reports whether this node has released an actor, and the control plane has not committed that yet.
 func (ah *ActorHandover) isReleasing(handle id.Object) bool { return ah.releasing[handle] }
 
 // send records a claim. It calls then with the answer, unless the actor has died by then.
