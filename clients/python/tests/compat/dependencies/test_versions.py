@@ -23,13 +23,9 @@ def at(bound: str, ranges: list[str]) -> list[str]:
     """Returns the requirements for one end of each range."""
     if bound == "newest":
         return ranges
-    lowest = [
-        f"{r.name}=={limit.version}"
-        for r in map(Requirement, ranges)
-        for limit in r.specifier
-        if limit.operator == ">="
-    ]
-    assert len(lowest) == len(ranges), f"each of {ranges} must declare its lowest version"
+    applying = [r for r in map(Requirement, ranges) if r.marker is None or r.marker.evaluate()]
+    lowest = [f"{r.name}=={limit.version}" for r in applying for limit in r.specifier if limit.operator == ">="]
+    assert len(lowest) == len(applying), f"each of {ranges} must declare its lowest version"
     return lowest
 
 
@@ -37,6 +33,11 @@ def at(bound: str, ranges: list[str]) -> list[str]:
 def test_the_core(wheel: Path, tmp_path: Path, bound: str) -> None:
     used_by_tests = same_versions("hypothesis", "joblib", "numpy", "pandas", "psutil", "pyarrow")
     Environment(tmp_path, wheel, *at(bound, CORE), *PYTEST, *used_by_tests).run_tests(*SUITE)
+
+
+def test_the_lowest_cloudpickle_on_the_newest_python(wheel: Path, tmp_path: Path) -> None:
+    [lowest] = [requirement for requirement in at("lowest", CORE) if requirement.startswith("cloudpickle")]
+    Environment(tmp_path, wheel, lowest).run_program("core")
 
 
 @pytest.mark.parametrize("major", [4, 5, 6])
