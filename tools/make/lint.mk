@@ -92,5 +92,5 @@ workflow-lint: .bin/actionlint.built .venv/dependencies ## Check the workflows i
 vulnerability-check: .bin/uv.built ## Look up the dependencies in the databases of Go, PyPI and npm. VULNERABILITY_DB=URL names a mirror of Go's.
 	@go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 $(VULNERABILITY_DB:%=-db %) ./...
 	@tools/python-pins.sh image test >.bin/audited.txt
-	@uv tool run --quiet pip-audit==2.10.1 --no-deps --disable-pip --requirement .bin/audited.txt
+	@uv tool run --quiet pip-audit==2.10.1 --strict --no-deps --disable-pip --requirement .bin/audited.txt
 	@for package in clients/typescript $(WEB); do npm --prefix $$package audit --package-lock-only; done
