@@ -92,6 +92,9 @@ func (ah *ActorHandover) release(a *kernel.Actor) {
 // isReleasing reports whether this node has released an actor, and the control plane has not committed that yet.
 func (ah *ActorHandover) isReleasing(handle id.Object) bool { return ah.releasing[handle] }
 
+// Leftovers counts the releases that have not been committed.
+func (ah *ActorHandover) Leftovers() int { return len(ah.releasing) }
+
 // send records a claim. It calls then with the answer, unless the actor has died by then.
 func (ah *ActorHandover) send(a *kernel.Actor, m *mobulav1.ClaimActor, then func(mobulav1.ResultCode)) {
 	m.ActorId, m.Node = a.ID[:], ah.NodeRef()
