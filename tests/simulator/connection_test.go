@@ -45,12 +45,7 @@ func TestTwoNodesShareOneConnection(t *testing.T) {
 			r, races := newRunner(t), 0
 			for seed := range uint64(40) {
 				s := &scenario.Scenario{Seed: seed, Nodes: 3, Jobs: opposite, Faults: c.faults}
-				outcome, _ := r.run(s, Silent)
-				if races += outcome.Counts[c.race]; len(outcome.Violations) > 0 {
-					_, trace := r.run(s, Messages)
-					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
-						outcome.Violations[0].Text, s, trace)
-				}
+				races += requireNoViolation(t, r, s).Counts[c.race]
 			}
 			if races == 0 {
 				t.Errorf("no schedule has the %s", c.race)

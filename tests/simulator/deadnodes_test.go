@@ -73,13 +73,7 @@ func TestADeadNodeChangesNothing(t *testing.T) {
 			for seed := range uint64(20) {
 				c.fault.Delay += 100 * time.Microsecond
 				s := &scenario.Scenario{Seed: seed, Nodes: 4, Jobs: c.jobs, Faults: []scenario.Fault{c.fault}}
-				outcome, _ := r.run(s, Silent)
-				races += outcome.Counts[c.race]
-				if len(outcome.Violations) > 0 {
-					_, trace := r.run(s, Messages)
-					t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
-						outcome.Violations[0].Text, s, trace)
-				}
+				races += requireNoViolation(t, r, s).Counts[c.race]
 			}
 			if races == 0 {
 				t.Errorf("no schedule has the %s", c.race)

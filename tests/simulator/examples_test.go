@@ -60,13 +60,15 @@ func readExamples(t *testing.T, dir string) map[string]example {
 }
 
 // requireNoViolation runs a scenario, and fails the test with a trace if an invariant is violated.
-func requireNoViolation(t *testing.T, r *runner, s *scenario.Scenario) {
+func requireNoViolation(t *testing.T, r *runner, s *scenario.Scenario) Outcome {
 	t.Helper()
-	if outcome, _ := r.run(s, Silent); len(outcome.Violations) > 0 {
+	outcome, _ := r.run(s, Silent)
+	if len(outcome.Violations) > 0 {
 		_, trace := r.run(s, Messages)
 		t.Fatalf("invariant %s: %s\nThe scenario has %v\nIts trace:\n%s", outcome.Violations[0].Symptom,
 			outcome.Violations[0].Text, s, trace)
 	}
+	return outcome
 }
 
 func TestFixedFaultsStayFixed(t *testing.T) {
@@ -88,13 +90,21 @@ func TestFixedFaultsStayFixed(t *testing.T) {
 // of the release and of the host's claim, and the holder may read the record before any of them.
 func TestAHolderRestartsAnActorWheneverItsHostIsLostAroundItsRelease(t *testing.T) {
 	t.Parallel()
-	e := readExamples(t, "testdata/fixed")["a-host-is-lost-while-its-owner-releases-the-actor"]
-	r := newRunner(t)
-	for i := range uint64(200) {
-		s := *e.Scenario
-		s.Seed += i
-		s.Faults = slices.Clone(s.Faults)
-		s.Faults[0].Delay = time.Duration(i) * 500 * time.Microsecond
-		requireNoViolation(t, r, &s)
+	examples := readExamples(t, "testdata/fixed")
+	for _, name := range []string{
+		"a-host-is-lost-while-its-owner-releases-the-actor",
+		"two-holders-call-an-actor-that-was-lost-during-its-release",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newRunner(t)
+			for i := range uint64(200) {
+				s := *examples[name].Scenario
+				s.Seed += i
+				s.Faults = slices.Clone(s.Faults)
+				s.Faults[0].Delay = time.Duration(i) * 500 * time.Microsecond
+				requireNoViolation(t, r, &s)
+			}
+		})
 	}
 }
