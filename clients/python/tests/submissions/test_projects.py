@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -179,6 +180,20 @@ print("got", *ray.get(versions.remote()))
     install = f"uv pip install --no-config --python e cloudpickle=={cloudpickle} protobuf==3.20.3"
     command = f"python -m venv --without-pip e && unset UV_CONFIG_FILE && {install} && e/bin/python main.py"
     assert f"got {cloudpickle} 3.20.3" in submit(head, tmp_path, command)
+
+
+@pytest.mark.long(ci=True)
+@pytest.mark.skipif(not shutil.which("python3.11"), reason="it needs python3.11")
+def test_a_project_may_have_an_older_python_than_its_node(head: Node, tmp_path: Path) -> None:
+    (tmp_path / "main.py").write_text("""
+import sys, ray
+@ray.remote(resources={"far": 1})
+def describe(items):
+    return sys.version_info.minor, len(items)
+print("got", *set(ray.get([describe.remote(ray.put([i, None])) for i in range(3000)])))
+""")
+    command = "python3.11 -m venv --without-pip e && e/bin/python main.py"
+    assert "got (11, 2)" in submit(head, tmp_path, command)
 
 
 SETTINGS = """

@@ -66,6 +66,11 @@ static int add_type(PyObject *module, PyTypeObject **type, PyType_Spec *spec, co
 
 PyMODINIT_FUNC PyInit__fast(void)
 {
+    /* The limited API is stable only towards later versions. A node also supplies this file to older interpreters. */
+    if (Py_Version >> 16 < PY_VERSION_HEX >> 16) {
+        PyErr_SetString(PyExc_ImportError, "mobula._fast was built for Python " PY_VERSION ", which is newer than this one");
+        return NULL;
+    }
     PyObject *module = intern() ? PyModule_Create(&definition) : NULL;
     if (module == NULL)
         return NULL;

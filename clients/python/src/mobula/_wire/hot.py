@@ -1,7 +1,7 @@
 """Selects the implementation of the client's inner loops: C if the extension is available, and otherwise Python.
 
-The Python loops are used if the package was built without a C compiler, on other implementations of Python, and if
-MOBULA_PURE_PYTHON=1 is set. They are also used on macOS, where ``send`` ignores MSG_DONTWAIT.
+The Python loops are used if the package was built without a C compiler or by a newer Python, on other implementations
+of Python, and if MOBULA_PURE_PYTHON=1 is set. They are also used on macOS, where ``send`` ignores MSG_DONTWAIT.
 """
 
 from __future__ import annotations
