@@ -67,7 +67,7 @@ class Trainer:
 
     def __init__(self, name: str, rate: float, folder: Path, ledger: mobula.ActorHandle, store: WeightStore) -> None:
         self.folder, self.ledger, self.store = folder, ledger, store
-        self.model = Model(name, torch.float32)
+        self.model = Model(name)
         self.trained = dict(list(self.model.network.named_parameters())[-TRAINED_TENSORS:])
         self.optimizer = torch.optim.Adam([tensor.requires_grad_() for tensor in self.trained.values()], lr=rate)
         self.restore()
@@ -118,22 +118,23 @@ class Trainer:
 
     def publish(self) -> None:
         """Offers the weights to the samplers and to the service."""
-        state = self.model.network.state_dict()
-        self.store.publish({name: t.bfloat16() if t.is_floating_point() else t for name, t in state.items()})
+        self.store.publish(self.model.rounded_weights())
 
 
 class Follower:
     """A model that follows the published weights. Version 0 stands for the pretrained weights."""
 
     def __init__(self, name: str, store: WeightStore) -> None:
-        self.model, self.store = Model(name, torch.bfloat16), store
+        self.model, self.store = Model(name), store
+        self.weights = self.model.rounded_weights()  # The store's patches apply to these.
         self.version = 0
 
     def refresh(self, timeout: float) -> None:
         """Takes the newest weights. If they are lost or late, the model keeps its present version."""
         with contextlib.suppress(GetTimeoutError, ObjectLostError):
             if self.store.latest_version(timeout=timeout) != self.version:
-                self.version = self.store.update(self.model.network.state_dict(), timeout=timeout).version
+                self.version = self.store.update(self.weights, timeout=timeout).version
+                self.model.network.load_state_dict(self.weights)
 
 
 class Sampler(Follower):

@@ -18,11 +18,18 @@ def score(text: str) -> float:
 
 
 class Model:
-    """A causal language model and its tokenizer, from a name on the Hugging Face Hub or from a folder."""
+    """A causal language model and its tokenizer, from a name on the Hugging Face Hub or from a folder.
 
-    def __init__(self, name: str, dtype: torch.dtype) -> None:
+    It computes in float32, because bfloat16 is many times slower on a CPU that has no instructions for it.
+    """
+
+    def __init__(self, name: str) -> None:
         self.tokenizer = AutoTokenizer.from_pretrained(name)
-        self.network = AutoModelForCausalLM.from_pretrained(name, dtype=dtype).eval().requires_grad_(False)
+        self.network = AutoModelForCausalLM.from_pretrained(name, dtype=torch.float32).eval().requires_grad_(False)
+
+    def rounded_weights(self) -> dict[str, torch.Tensor]:
+        """Returns the weights in bfloat16. A step changes few of those, so its patch is small."""
+        return {name: t.bfloat16() if t.is_floating_point() else t for name, t in self.network.state_dict().items()}
 
     def generate(self, prompt: str, count: int) -> tuple[list[list[int]], list[str]]:
         """Samples continuations. Returns their tokens, which begin with those of the prompt, and their texts."""
