@@ -26,7 +26,8 @@ func (r *run) hasRaised() bool { return r.finished != 0 && r.work.op.Failures > 
 // undoesAttempt reports whether the retry of an error explains the end of an incarnation.
 func undoesAttempt(in *incarnation) bool {
 	return slices.ContainsFunc(in.process.runs, func(r *run) bool {
-		return r.incarnation == in && r.hasRaised() && slices.Index(r.work.runs, r) < r.work.op.Retries
+		earlier := r.work.runs[:max(0, slices.Index(r.work.runs, r))]
+		return r.incarnation == in && r.hasRaised() && len(earlier)-count(earlier, (*run).isSpared) < r.work.op.Retries
 	})
 }
 
