@@ -165,6 +165,15 @@ func (w *world) mayLackFiles(x *work) bool {
 	return hasLostCheckpoint(w.history, x) && slices.ContainsFunc(w.machines, isGone)
 }
 
+// keepsWaitingState reports whether a node may have the last copy of the large state of an actor that cannot restart.
+// If no node is a server, only a restart copies that state again.
+func (w *world) keepsWaitingState(n *node) bool {
+	files, _ := n.machine.disk.List() // A disk in memory does not fail.
+	return w.scenario.Servers == 0 && len(files) > 0 && slices.ContainsFunc(w.history.works, func(x *work) bool {
+		return x.keepsState() && x.op.LargeState && needsNewCode(x)
+	})
+}
+
 // restartedActors finds the actors that keep a state and do not run, although nothing prevents that.
 func (w *world) restartedActors(fail failure) {
 	for _, x := range filter(w.history.works, (*work).keepsState) {

@@ -95,7 +95,7 @@ func (w *world) drains(fail failure) {
 	h := w.history
 	for _, n := range h.nodes {
 		if n.draining && !n.isDown() && !h.disturbed(n, n.drainBegan, n.drainBegan+commitTime) &&
-			h.partitionsOf(n) == 0 && !blocksDrain(h, n) {
+			h.partitionsOf(n) == 0 && !blocksDrain(h, n) && !w.keepsWaitingState(n) {
 			fail(drainHangs, nil, "%v has been draining since %v", n, n.drainBegan)
 		}
 	}

@@ -53,8 +53,8 @@ func New(k *kernel.Components, p *peers.Components, r *remoteobjects.Components)
 		programs: make(map[string]*keptFile), wake: make(chan struct{}, 1),
 	}
 	c.Sweeper = &Sweeper{
-		Shared: k.Shared, disk: disk, holds: c.Holds, repairer: c.Repairer, written: make(map[id.Actor]bool),
-		wake: make(chan struct{}, 1),
+		Shared: k.Shared, disk: disk, holds: c.Holds, repairer: c.Repairer, others: others,
+		written: make(map[id.Actor]bool), wake: make(chan struct{}, 1),
 	}
 	c.Copier = &Copier{
 		Shared: k.Shared, recorder: k.Recorder, queries: k.Queries, locations: r.Locations, disk: disk,

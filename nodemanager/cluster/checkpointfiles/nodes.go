@@ -83,9 +83,6 @@ func (ln *LiveNodes) NeedsCopy(state *mobulav1.CheckpointState) bool {
 		ln.lackCopy(state.GetPlaces())
 }
 
-// serversAreNodes reports whether the servers keep the files.
-func (ln *LiveNodes) serversAreNodes() bool { return ln.hasServers }
-
 // otherServers returns the other servers that are not dead, in the order of their ids.
 func (ln *LiveNodes) otherServers() (servers []*mobulav1.NodeRecord) {
 	for _, node := range kernel.SortedIDs(ln.servers) {
@@ -113,6 +110,15 @@ func (o otherNodes) serversAnd(places [][]byte) []*mobulav1.NodeRecord {
 	return slices.DeleteFunc(slices.Clone(o.all), func(n *mobulav1.NodeRecord) bool {
 		return !topic.IsServer(n) && !isAmong(n, places)
 	})
+}
+
+// lackCopy reports whether some nodes are not drained, and none of those is among the places of a file.
+func (o otherNodes) lackCopy(places [][]byte) bool {
+	staying := slices.DeleteFunc(slices.Clone(o.all), func(n *mobulav1.NodeRecord) bool {
+		return n.GetStatus() != mobulav1.NodeStatus_NODE_STATUS_ALIVE
+	})
+	return len(staying) > 0 &&
+		!slices.ContainsFunc(staying, func(n *mobulav1.NodeRecord) bool { return isAmong(n, places) })
 }
 
 // nodeLister reads the other nodes from the control plane. Unlike LiveNodes, it never lags behind. It runs without the

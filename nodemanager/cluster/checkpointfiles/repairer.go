@@ -173,16 +173,16 @@ func (rp *Repairer) send(ctx context.Context, server *mobulav1.NodeRecord) (fail
 }
 
 // unsafeFiles returns how many files would have too few copies without this node.
-func (rp *Repairer) unsafeFiles() (count int) {
-	if !rp.nodes.serversAreNodes() {
+func (rp *Repairer) unsafeFiles(others otherNodes) (count int) {
+	if !others.hasServers {
 		for _, f := range rp.states {
-			if rp.nodes.lackCopy(f.places) {
+			if others.lackCopy(f.places) {
 				count++
 			}
 		}
 		return count
 	}
-	servers := rp.nodes.otherServers()
+	servers := others.serversAnd(nil)
 	needed := max(copiesNeeded(&rp.Config, len(servers)), min(1, len(servers)))
 	for _, f := range rp.files() {
 		copies := 0

@@ -32,6 +32,7 @@ type Sweeper struct {
 	disk     kernel.CheckpointDisk
 	holds    *Holds
 	repairer *Repairer
+	others   *nodeLister
 
 	written    map[id.Actor]bool // the actors that have got a file since the last sweep
 	wake       chan struct{}     // has room for one signal
@@ -82,7 +83,22 @@ func (sw *Sweeper) Run() {
 func (sw *Sweeper) PrepareDrain(ctx context.Context) {
 	found := sw.sweep(ctx, nil)
 	sw.repairer.readPrograms()
-	sw.Loop.Locked(func() { sw.lastCopies = found.unknown + sw.repairer.unsafeFiles() })
+	unsafe := sw.countUnsafe(ctx)
+	sw.Loop.Locked(func() { sw.lastCopies = found.unknown + unsafe })
+}
+
+// countUnsafe returns how many committed files may have too few copies without this node. It does not use LiveNodes,
+// which may not follow the other nodes, or may not know yet that the node with the other copy is drained too.
+func (sw *Sweeper) countUnsafe(ctx context.Context) (count int) {
+	if sw.Loop.Locked(func() { count = len(sw.repairer.files()) }); count == 0 {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, sw.Limits.Answer)
+	defer cancel()
+	if others, err := sw.others.list(ctx, nil); err == nil {
+		sw.Loop.Locked(func() { count = sw.repairer.unsafeFiles(others) })
+	}
+	return count
 }
 
 // LastCopies returns how many files may have too few copies without this node.

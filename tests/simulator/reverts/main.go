@@ -98,6 +98,10 @@ var reverts = []revert{
 // durableReverts are found by the seeds whose actors have the option durable.
 var durableReverts = []revert{
 	{
+		"a drain waits until another node has a large state", "nodemanager/cluster/checkpointfiles/repairer.go",
+		"if others.lackCopy(f.places) {", "if f == nil {",
+	},
+	{
 		"a durable call is answered only after its commit", "nodemanager/node/checkpoints/committer_commit.go",
 		"\t\tcm.send(in, m)\n\t\treturn\n", "\t\tcm.onCommitted(in)\n\t\treturn\n",
 	},
