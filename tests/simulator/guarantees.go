@@ -448,6 +448,9 @@ func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 				return p.separates(x.owner(), host) && p.isReset()
 			})
 		}
+		if hasEndedBehindPartition(h, actor, x) {
+			interruptions = max(interruptions, 1)
+		}
 		if interruptions > 0 && interruptions+count(x.runs, (*run).hasRaised) > x.op.Retries &&
 			slices.Contains(interruptedKinds, kind) {
 			return "the call has no retries left"
@@ -460,6 +463,16 @@ func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 		}
 	}
 	return ""
+}
+
+// hasEndedBehindPartition reports whether an incarnation has ended after a call was made, while its node could not
+// reach the caller. If new code then starts elsewhere, the caller hears of that long before its link times out.
+func hasEndedBehindPartition(h *history, actor, call *work) bool {
+	return slices.ContainsFunc(actor.incarnations, func(in *incarnation) bool {
+		return in.ended > call.at && slices.ContainsFunc(h.partitions, func(p *partition) bool {
+			return p.separates(call.owner(), in.process.node) && p.from <= in.ended && in.ended <= p.until
+		})
+	})
 }
 
 // isReplayedAfter reports whether a new owner repeats a finished task in a run, and an actor had stopped while the
