@@ -41,6 +41,7 @@ type ActorHandover struct {
 	orphans      *execution.OrphanTable
 	lineage      *remoteobjects.Lineage
 	replace      *ReplaceSteps
+	restorable   *RestorableActors
 
 	releasing map[id.Object]bool // the handles of the actors whose release has not been committed yet
 }
@@ -182,6 +183,7 @@ func (ah *ActorHandover) own(a *kernel.Actor, died bool) {
 			if a.Handle.Live() { // The records of this node's values may name the previous owner.
 				ah.lineage.Write(a.Handle)
 			}
+			ah.restorable.onOwned(a)
 			if !l.Draining && !a.Detached() {
 				a.NoteCreator(l.Ref())
 				ah.checkCreator(a, nil)

@@ -87,6 +87,7 @@ func New(
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, actors: x.Actors, peers: p.Links, remote: r.Table,
 		spillback: f.Spillback, groups: f.GroupDirectory, specs: specs, files: c.RestorableFiles, inputs: inputs,
 	}
+	c.Handover.restorable = c.Restorable
 	c.Restorer = &ActorRestorer{
 		Shared: k.Shared, recorder: k.Recorder, jobs: k.Jobs, actors: x.Actors, follower: p.Follower, peers: p.Links,
 		groups: f.GroupDirectory, ownerTransfers: c.OwnerTransfers, renewer: c.Renewer, files: c.RestorableFiles,

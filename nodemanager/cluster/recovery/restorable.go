@@ -41,6 +41,7 @@ const (
 //     id only. Such a spec is written both times.
 //   - If the code or an argument is too large for the spec, largeInputs stores it first. If the inputs are ready at the
 //     creation, the first constructor waits for that.
+//   - A host that becomes the owner stores the spec, if the earlier owner has not.
 //   - The owner warns the driver if a restorable actor cannot survive it.
 //
 // Flush, and the methods that take a context, run without the lock.
@@ -205,6 +206,24 @@ func (ra *RestorableActors) storeSnapshots(a *kernel.Actor, environment string) 
 
 // onRestored notes that this node has restarted an actor from its spec.
 func (*RestorableActors) onRestored(a *kernel.Actor) { a.Spec.Written = true }
+
+// onOwned is called when this node has become the owner of an actor that it runs. It stores the spec, unless the earlier
+// owner has stored all that a restart needs.
+func (ra *RestorableActors) onOwned(a *kernel.Actor) {
+	if !a.Persisted || ra.Loop.Closing() {
+		return // If the constructor still runs, Persist follows.
+	}
+	ra.save(func() {
+		if !ra.canRestartElsewhere(ra.Ctx, a) {
+			ra.Loop.Locked(func() {
+				if a.State() != lifecycle.Dead {
+					a.Persisted = false
+					ra.Persist(a)
+				}
+			})
+		}
+	})
+}
 
 // smallerActorHint is the advice for an actor whose code or arguments cannot be stored.
 const smallerActorHint = "Load large data in the constructor, and define the class in a module that the workers import."
