@@ -191,7 +191,7 @@ func (gt *GroupTable) Stop(p *kernel.Group) {
 		}
 	}
 	for _, aid := range gt.actors.SortedIDs() {
-		if a := gt.actors.Get(aid); a.Template.Group == p {
+		if a := gt.actors.Get(aid); a.Template.Group == p && !a.LeavesEndToHost(gt.Shared) {
 			death := gone
 			if a.State() != lifecycle.Creating {
 				// The actor had already started.

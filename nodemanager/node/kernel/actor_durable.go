@@ -29,8 +29,17 @@ func (a *Actor) mayHaveState() bool {
 
 // MustNotEnd reports whether the end of this record would delete a durable state without a request. A record may end if
 // another node has the actor or decides about it, and new code that does not start gives way to the earlier code.
-func (a *Actor) MustNotEnd(sh *Shared) bool {
-	return !a.Remote() && a.Template.EndsOnlyOnRequest() && a.mayHaveState() && !a.EndIsRequested() &&
+func (a *Actor) MustNotEnd(sh *Shared) bool { return a.mayHaveState() && a.protectsState(sh) }
+
+// LeavesEndToHost reports whether only the node that has the actor's constructor knows if there is a durable state. That
+// node may have answered calls, although its answer to the constructor has not arrived here.
+func (a *Actor) LeavesEndToHost(sh *Shared) bool {
+	return a.protectsState(sh) && a.IsAway() && a.CreationTask().Executor() != nil
+}
+
+// protectsState is MustNotEnd for an actor that has a state.
+func (a *Actor) protectsState(sh *Shared) bool {
+	return !a.Remote() && a.Template.EndsOnlyOnRequest() && !a.EndIsRequested() &&
 		!a.DeathRecordedByPeer && !a.WasReplaced() && !a.OnTrial() && !a.Job.Ended() && !sh.Loop.Closing()
 }
 

@@ -98,6 +98,14 @@ var reverts = []revert{
 // durableReverts are found by the seeds whose actors have the option durable.
 var durableReverts = []revert{
 	{
+		"a host that becomes the owner stores a missing spec", "nodemanager/cluster/recovery/actorhandover.go",
+		"\t\t\tah.restorable.onOwned(a)\n", "",
+	},
+	{
+		"an owner leaves an actor of a removed group to its host", "nodemanager/node/execution/groups.go",
+		" && !a.LeavesEndToHost(gt.Shared)", "",
+	},
+	{
 		"a drain waits until another node has a large state", "nodemanager/cluster/checkpointfiles/repairer.go",
 		"if others.lackCopy(f.places) {", "if f == nil {",
 	},
