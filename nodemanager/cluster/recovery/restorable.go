@@ -207,8 +207,8 @@ func (ra *RestorableActors) storeSnapshots(a *kernel.Actor, environment string) 
 // onRestored notes that this node has restarted an actor from its spec.
 func (*RestorableActors) onRestored(a *kernel.Actor) { a.Spec.Written = true }
 
-// onOwned is called when this node has become the owner of an actor that it runs. It stores the spec, unless the earlier
-// owner has stored all that a restart needs.
+// onOwned is called when this node has become the owner of an actor that it runs. It stores the spec, unless the
+// earlier owner has stored all that a restart needs.
 func (ra *RestorableActors) onOwned(a *kernel.Actor) {
 	if !a.Persisted || ra.Loop.Closing() {
 		return // If the constructor still runs, Persist follows.

@@ -31,8 +31,8 @@ func (a *Actor) mayHaveState() bool {
 // another node has the actor or decides about it, and new code that does not start gives way to the earlier code.
 func (a *Actor) MustNotEnd(sh *Shared) bool { return a.mayHaveState() && a.protectsState(sh) }
 
-// LeavesEndToHost reports whether only the node that has the actor's constructor knows if there is a durable state. That
-// node may have answered calls, although its answer to the constructor has not arrived here.
+// LeavesEndToHost reports whether only the node that has the actor's constructor knows if there is a durable state.
+// That node may have answered calls, although its answer to the constructor has not arrived here.
 func (a *Actor) LeavesEndToHost(sh *Shared) bool {
 	return a.protectsState(sh) && a.IsAway() && a.CreationTask().Executor() != nil
 }
