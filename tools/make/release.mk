@@ -15,8 +15,9 @@ typescript-package: build typescript ## Make the npm packages, with the mobula p
 	@node clients/typescript/pack.js clients/typescript/build
 
 # The image gets a static binary of its own, because bin/mobula may be the build that tests are running.
+# Its Python is Debian's 3.11, which cannot install a wheel that a newer Python has built.
 .PHONY: image
-image: .venv/built ## Build the image of deploy/Dockerfile without Docker, as bin/mobula-image.tar. It needs Debian 12.
+image: .venv-oldest/built ## Build the image of deploy/Dockerfile without Docker, as bin/mobula-image.tar. It needs Debian 12 and python3.11.
 	@echo "==> deploy/image/build.py"
 	@CGO_ENABLED=0 $(FAST_GO) go build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/static/mobula ./cmd/mobula
-	@.venv/bin/python deploy/image/build.py --binary bin/static/mobula --cache .bin/image --name $(IMAGE) --output bin/mobula-image.tar
+	@.venv-oldest/bin/python deploy/image/build.py --binary bin/static/mobula --cache .bin/image --name $(IMAGE) --output bin/mobula-image.tar
