@@ -85,14 +85,17 @@ func noteReplacement(h *history, x *work, r *mobulav1.Replacement) {
 }
 
 // givesWay reports whether a replacement explains the end of an incarnation. Each one stops the earlier code once, and
-// stops its own code if the constructor fails.
+// stops its own code if the constructor fails. It starts again if a node is lost before it has recorded that stop.
 func givesWay(h *history, in *incarnation) bool {
 	x := in.actor
 	if in.op.Raises {
 		return true
 	}
 	requests := count(h.named(x.op.Name), func(code *work) bool { return code != x && code.op.Replace })
-	in.gaveWay = requests > count(x.incarnations, func(old *incarnation) bool { return old.gaveWay })
+	in.gaveWay = requests > count(x.incarnations, func(old *incarnation) bool {
+		n := old.process.node
+		return old.gaveWay && (!n.isLost() || h.isCommitted(n, old.ended))
+	})
 	return in.gaveWay
 }
 
