@@ -27,11 +27,18 @@ func (at *ActorTable) Restart(a *kernel.Actor, pause time.Duration) {
 		at.announcePause(a)
 		t.Await()
 		t.StartTimer(pause, func() { at.Loop.Locked(func() { at.endPause(a, t) }) })
-	case t.Template.Refused != nil && a.MustNotEnd(at.Shared): // The cause has come while another node ran the actor.
+	case at.cannotRestart(a):
 		at.Lifecycle.Fail(&t.Task, t.Template.Refused, at.Loop.Now())
 	default:
 		at.Lifecycle.ScheduleRestart(&a.Actor, at.Loop.Now())
 	}
+}
+
+// cannotRestart reports whether an actor that ends only on request must not be scheduled, because its template was
+// refused while another node ran it. The failure of its constructor ends it, unless it may have a state.
+func (at *ActorTable) cannotRestart(a *kernel.Actor) bool {
+	t := a.Template
+	return t.Refused != nil && a.MustNotEnd(at.Shared) || t.RefusedForGood() && t.EndsOnlyOnRequest()
 }
 
 // announcePause tells the driver why an actor does not restart at once. The owner of an actor whose restart has failed
@@ -53,7 +60,7 @@ func (at *ActorTable) endPause(a *kernel.Actor, t *kernel.Task) {
 		return
 	}
 	at.Lifecycle.ArgResolved(&t.Task, false, at.Loop.Now())
-	if a.RestartFails() {
+	if a.RestartFails() || at.cannotRestart(a) {
 		if e := at.tasks.prepareAgain(t); e != nil {
 			at.tasks.Fail(t, e)
 			return

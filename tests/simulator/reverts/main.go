@@ -98,6 +98,10 @@ var reverts = []revert{
 // durableReverts are found by the seeds whose actors have the option durable.
 var durableReverts = []revert{
 	{
+		"an actor without a state ends with its group", "nodemanager/node/execution/actors_restart.go",
+		" || t.RefusedForGood() && t.EndsOnlyOnRequest()", "",
+	},
+	{
 		"a host that becomes the owner stores a missing spec", "nodemanager/cluster/recovery/actorhandover.go",
 		"\t\t\tah.restorable.onOwned(a)\n", "",
 	},
