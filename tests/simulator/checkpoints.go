@@ -84,11 +84,14 @@ func (m *machine) isServer() bool { return int(m.number) <= m.world.scenario.Ser
 // on a majority of the servers, or on one other node if no node is a server.
 func hasLostCheckpoint(h *history, x *work) bool {
 	large := x.op.LargeState || slices.ContainsFunc(x.checkpoints, func(saved *work) bool { return saved.op.Stored })
-	if !large || !slices.ContainsFunc(h.hosts(x), (*node).isLost) {
+	if !large {
 		return false
 	}
 	if servers := h.nodes[0].machine.world.scenario.Servers; servers > 0 {
-		return count(h.nodes, func(n *node) bool { return n.isLost() && n.machine.isServer() }) > servers/2
+		return slices.ContainsFunc(h.hosts(x), (*node).isLost) &&
+			count(h.nodes, func(n *node) bool { return n.isLost() && n.machine.isServer() }) > servers/2
 	}
-	return count(h.nodes, (*node).isLost) > 1
+	// A drained host leaves one copy, until the actor has restarted.
+	return slices.ContainsFunc(h.hosts(x), (*node).isDown) && count(h.nodes, (*node).isDown) > 1 &&
+		slices.ContainsFunc(h.nodes, (*node).isLost)
 }
