@@ -159,6 +159,7 @@ type serverStream struct {
 	arrived  [][]byte
 	err      error
 	readable network.Signal
+	watched  watchedStream
 }
 
 func (s *serverStream) start() {
@@ -227,7 +228,7 @@ func (c clientStream) RecvMsg(m any) error {
 	s.arrived = s.arrived[1:]
 	err := asMessage(m).UnmarshalVT(next)
 	if changes, ok := m.(*mobulav1.WatchRecordsResponse); ok {
-		s.client.servers.history.noteWatched(s.client.node, changes)
+		s.watched.receive(s.client.servers.history, s.client.node, changes)
 	}
 	return err
 }

@@ -24,7 +24,26 @@ func historyBytes(clock *network.Scheduler) int {
 	return 0
 }
 
-// noteWatched records what a node has received from a watch.
+// watchedStream delays the first messages of a watch, because a node applies them only when it has them all.
+type watchedStream struct {
+	synced bool
+	held   []*mobulav1.WatchRecordsResponse
+}
+
+func (ws *watchedStream) receive(h *history, watcher *node, m *mobulav1.WatchRecordsResponse) {
+	ws.held, ws.synced = append(ws.held, m), ws.synced || m.GetSynced()
+	if !ws.synced && m.GetCut() {
+		ws.held = ws.held[len(ws.held)-1:] // The node drops the others.
+	} else if !ws.synced {
+		return
+	}
+	for _, held := range ws.held {
+		h.noteWatched(watcher, held)
+	}
+	ws.held = nil
+}
+
+// noteWatched records what a node has learned from a watch.
 func (h *history) noteWatched(watcher *node, m *mobulav1.WatchRecordsResponse) {
 	if h.noteDeaths(watcher, m); m.GetCut() {
 		h.counts[watchIsCut]++
