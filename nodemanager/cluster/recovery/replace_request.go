@@ -70,6 +70,9 @@ func (rr *ReplaceRequests) Begin(a *kernel.Actor, target id.Actor, then func(*mo
 // errUndecided is wrapped by the errors after which the new code may run.
 var errUndecided = errors.New("its outcome is not known")
 
+// errEnded is wrapped by the error of a request whose actor has died for good.
+var errEnded = errors.New("it has ended")
+
 // notReplacedError returns the error of the creation, or nil if err is nil.
 func notReplacedError(name string, err error) *mobulav1.ErrorValue {
 	if err == nil {
@@ -84,6 +87,8 @@ func notReplacedError(name string, err error) *mobulav1.ErrorValue {
 		e.Execution = mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED
 		e.Message = fmt.Sprintf("the code of the actor %q may not have been replaced: %v", name, err)
 		e.Hint = "get the actor by its name, or try again"
+	} else if errors.Is(err, errEnded) {
+		e.Hint = "create the actor again"
 	}
 	return e
 }
@@ -108,11 +113,19 @@ func (rr *ReplaceRequests) request(
 		switch code := r.GetCode(); {
 		case err != nil || code == mobulav1.ResultCode_RESULT_CODE_OK:
 			return err
+		case code == mobulav1.ResultCode_RESULT_CODE_ENDED && rr.hasEnded(waiting, m):
+			return fmt.Errorf("%w: %s", errEnded, r.GetMessage())
 		case code != mobulav1.ResultCode_RESULT_CODE_CONFLICT && code != mobulav1.ResultCode_RESULT_CODE_ENDED,
 			!retry.Wait(waiting):
 			return errors.New(r.GetMessage())
 		}
 	}
+}
+
+// hasEnded reports whether the actor of a request is known to be dead for good.
+func (rr *ReplaceRequests) hasEnded(ctx context.Context, m *mobulav1.ReplaceActor) bool {
+	record, err := kernel.ReadActor(ctx, rr.Shared, id.Actor(m.GetActorId()))
+	return err == nil && record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_DEAD && !record.GetWaiting()
 }
 
 func replaceCommand(m *mobulav1.ReplaceActor) *mobulav1.Command {
