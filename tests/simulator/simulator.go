@@ -163,6 +163,7 @@ func (w *world) play() {
 	})
 	w.checkRest()
 
+	w.checkAtRest(environmentTime, w.restartedActors) // A drain that has waited for a driver may have moved an actor.
 	w.auditStates()
 	w.removeDetached()
 	w.checkAtRest(releaseTime, w.leftovers)
