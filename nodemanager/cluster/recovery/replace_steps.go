@@ -41,7 +41,7 @@ const (
 //     worker has let go of it. The actor's owner learns it after the control plane.
 //   - A replacement fails no call that has not started. Such calls wait on the routes of their callers.
 //
-// yield, yieldUnstarted and awaitReport run without the lock.
+// yield, yieldUnstarted, awaitReport and the step of BeforeSubmit run without the lock.
 type ReplaceSteps struct {
 	*kernel.Shared
 	recorder       *recorder.Recorder
@@ -233,11 +233,39 @@ func (rs *ReplaceSteps) awaitReport(record *mobulav1.ActorRecord) {
 	}
 }
 
-// OnConstructor is called before a peer's constructor of an actor is accepted. If this node still owns an earlier
-// incarnation, a replacement has given the actor to that peer, and the host's report is on its way.
-func (rs *ReplaceSteps) OnConstructor(aid id.Actor, incarnation uint32) {
-	if a := rs.own(aid[:]); a != nil && a.State() != lifecycle.Dead && a.Detached() && a.IsAway() &&
+// superseded returns this node's own record of an earlier incarnation of an actor whose constructor a peer has sent, or
+// nil. A replacement has then given the actor to that peer, and the host's report is on its way.
+func (rs *ReplaceSteps) superseded(actor []byte, incarnation uint32) *kernel.Actor {
+	if a := rs.own(actor); a != nil && a.State() != lifecycle.Dead && a.Detached() && a.IsAway() &&
 		incarnation > a.Incarnation() {
+		return a
+	}
+	return nil
+}
+
+// BeforeSubmit implements kernel.EventPort. If a constructor has overtaken the host's report, it waits a moment for
+// that report, which alone shows that the calls at the host have not started.
+func (rs *ReplaceSteps) BeforeSubmit(m *mobulav1.Submit) (step func()) {
+	if m.GetIncarnation() < 2 {
+		return nil
+	}
+	a := rs.superseded(m.GetTaskId(), m.GetIncarnation())
+	if a == nil || !isRunning(a) || len(a.InFlight()) == 0 || rs.Loop.Closing() {
+		return nil
+	}
+	return func() {
+		rs.until(func(waited time.Duration) bool {
+			if waited > reportGrace {
+				rs.OnConstructor(a.ID, m.GetIncarnation())
+			}
+			return rs.BeforeSubmit(m) == nil
+		})
+	}
+}
+
+// OnConstructor is called before a peer's constructor of an actor is accepted.
+func (rs *ReplaceSteps) OnConstructor(aid id.Actor, incarnation uint32) {
+	if a := rs.superseded(aid[:], incarnation); a != nil {
 		rs.giveUp(a, replacedError(a))
 	}
 }

@@ -139,6 +139,7 @@ func (noJobs) Ended(*Job)                                                       
 
 type noEvents struct{}
 
+func (noEvents) BeforeSubmit(*mobulav1.Submit) func()        { return nil }
 func (noEvents) PeerFrame(*Session, *Inbound) error          { return nil }
 func (noEvents) LinkClosing(*Session)                        {}
 func (noEvents) LinkClosed(*Link, error)                     {}

@@ -275,6 +275,9 @@ type Loan struct {
 
 // EventPort gets the frames and the effects that concern the cluster, and follows the node's life.
 type EventPort interface {
+	// BeforeSubmit returns what must be done without the lock before a peer's submission is handled, or nil. After that
+	// step, it returns nil for the same submission.
+	BeforeSubmit(m *mobulav1.Submit) (step func())
 	// PeerFrame handles a frame of a peer. It passes the frames that clients send too back to the node.
 	PeerFrame(s *Session, f *Inbound) error
 	// LinkClosing keeps or drops the holds of a peer whose session has closed.

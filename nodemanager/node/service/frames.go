@@ -13,6 +13,11 @@ import (
 // Frames handles the frames of an inbox, up to the first one that fails or must wait.
 func (rt *router) Frames(s *kernel.Session, in *kernel.Inbox) error {
 	for f := in.Peek(); f != nil && !rt.Execution.Reconnector.MustPause(s, f); f = in.Peek() {
+		if s.Link != nil && f.Kind == mobulav1.FrameKind_FRAME_KIND_SUBMIT && f.Err == nil {
+			if step := rt.Cluster.Events.BeforeSubmit(&f.Submit); step != nil {
+				return execution.UnlockedStep(func() error { step(); return nil })
+			}
+		}
 		in.Advance()
 		err := f.Err
 		switch {

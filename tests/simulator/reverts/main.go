@@ -98,6 +98,10 @@ var reverts = []revert{
 // durableReverts are found by the seeds whose actors have the option durable.
 var durableReverts = []revert{
 	{
+		"new code waits for the report of the earlier host", "nodemanager/cluster/recovery/replace_steps.go",
+		"if m.GetIncarnation() < 2 {", "if m != nil {",
+	},
+	{
 		"an actor without a state ends with its group", "nodemanager/node/execution/actors_restart.go",
 		" || t.RefusedForGood() && t.EndsOnlyOnRequest()", "",
 	},
