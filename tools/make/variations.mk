@@ -77,7 +77,7 @@ portable-test-typescript: python typescript portable-build ## Do the same for Ty
 	@$(LONG) $(NODE_TEST) $(NODE_OFFLINE) $(WITHOUT_LINUX) npm --prefix clients/typescript run --silent test
 
 conda-suite-%: python typescript ## Test conda-forge's Python %. 3.11 and 3.15 run the whole suite, and the others run the tests of conformance and of the interpreter.
-	@$(FAST_LINK) tools/conda-test.sh suite $* $(PYTEST) $(PARALLEL) \
+	@cd clients/python && $(FAST_LINK) ../../tools/conda-test.sh suite $* $(PYTEST) $(PARALLEL) \
 	  $(if $(filter $*,3.11 3.15),-m '') $(PYTHON_PATHS)
 
 .PHONY: debian-python-test
