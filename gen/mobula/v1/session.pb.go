@@ -7973,7 +7973,10 @@ type ActorGone struct {
 	// Between nodes: why the actor is permanently dead.
 	Death *ErrorValue `protobuf:"bytes,3,opt,name=death,proto3" json:"death,omitempty"`
 	// Between nodes: the incarnation has stopped so that its code can be replaced, and the control plane finds the actor a new owner.
-	Replaced      bool `protobuf:"varint,4,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	Replaced bool `protobuf:"varint,4,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// Between nodes: why this incarnation has waited too long to start. Each call that waits at the owner uses a retry, or fails with this error.
+	// An owner ignores it unless the sender has the constructor of this incarnation.
+	Delay         *ErrorValue `protobuf:"bytes,5,opt,name=delay,proto3" json:"delay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8034,6 +8037,13 @@ func (x *ActorGone) GetReplaced() bool {
 		return x.Replaced
 	}
 	return false
+}
+
+func (x *ActorGone) GetDelay() *ErrorValue {
+	if x != nil {
+		return x.Delay
+	}
+	return nil
 }
 
 // Exit asks a worker to exit. The worker finishes no further work, and closes its session.
@@ -8755,12 +8765,13 @@ const file_mobula_v1_session_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1e\n" +
 	"\n" +
 	"superseded\x18\x03 \x01(\bR\n" +
-	"superseded\"\x91\x01\n" +
+	"superseded\"\xbe\x01\n" +
 	"\tActorGone\x12\x19\n" +
 	"\bactor_id\x18\x01 \x01(\fR\aactorId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\x12+\n" +
 	"\x05death\x18\x03 \x01(\v2\x15.mobula.v1.ErrorValueR\x05death\x12\x1a\n" +
-	"\breplaced\x18\x04 \x01(\bR\breplaced\"\x1e\n" +
+	"\breplaced\x18\x04 \x01(\bR\breplaced\x12+\n" +
+	"\x05delay\x18\x05 \x01(\v2\x15.mobula.v1.ErrorValueR\x05delay\"\x1e\n" +
 	"\x04Exit\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason*\x86\b\n" +
 	"\tFrameKind\x12\x1a\n" +
@@ -9040,11 +9051,12 @@ var file_mobula_v1_session_proto_depIdxs = []int32{
 	82,  // 79: mobula.v1.Blocked.awaited:type_name -> mobula.v1.Awaited
 	82,  // 80: mobula.v1.Blocked.asked:type_name -> mobula.v1.Awaited
 	99,  // 81: mobula.v1.ActorGone.death:type_name -> mobula.v1.ErrorValue
-	82,  // [82:82] is the sub-list for method output_type
-	82,  // [82:82] is the sub-list for method input_type
-	82,  // [82:82] is the sub-list for extension type_name
-	82,  // [82:82] is the sub-list for extension extendee
-	0,   // [0:82] is the sub-list for field type_name
+	99,  // 82: mobula.v1.ActorGone.delay:type_name -> mobula.v1.ErrorValue
+	83,  // [83:83] is the sub-list for method output_type
+	83,  // [83:83] is the sub-list for method input_type
+	83,  // [83:83] is the sub-list for extension type_name
+	83,  // [83:83] is the sub-list for extension extendee
+	0,   // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_mobula_v1_session_proto_init() }

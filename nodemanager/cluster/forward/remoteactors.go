@@ -104,7 +104,8 @@ func (ra *RemoteActors) SendDeathNotices() {
 	ra.notices = ra.notices[:0]
 }
 
-// OnActorGone handles a peer's report that an actor which this node owns has restarted or died on that peer.
+// OnActorGone handles a peer's report that an actor which this node owns has restarted or died on that peer, or waits
+// there for its checkpoint.
 func (ra *RemoteActors) OnActorGone(s *kernel.Session, m *mobulav1.ActorGone) error {
 	aid, err := id.FromBytes[id.Actor](m.GetActorId())
 	if err != nil {
@@ -117,6 +118,9 @@ func (ra *RemoteActors) OnActorGone(s *kernel.Session, m *mobulav1.ActorGone) er
 	hosts, starts := a.Executor() == &s.Link.Executor, a.CreationTask().Executor() == &s.Link.Executor
 	if (hosts || starts) && m.GetIncarnation() > a.Incarnation() {
 		a.SetIncarnation(m.GetIncarnation())
+	}
+	if starts && m.GetDelay() != nil && m.GetIncarnation() == a.Incarnation() {
+		execution.ReportDelay(ra.Shared, a, m.GetDelay())
 	}
 	if hosts && m.GetDeath() != nil { // The death of an actor that starts arrives as the outcome of its constructor.
 		a.LeaveDeathToPeer()

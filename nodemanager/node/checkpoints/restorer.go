@@ -112,8 +112,7 @@ func (rs *restorer) reportWait(x *restore, why error) {
 	if rs.isWanted(x) {
 		e := notRestoredError(x.actor, why)
 		rs.jobs.WarnOnce(x.actor.Job, e.GetMessage()+".", "To continue, "+e.GetHint()+".")
-		rs.Lifecycle.Routing().Unreached(&x.actor.Actor, e, rs.Loop.Now())
-		rs.Loop.ApplyLifecycleEffects()
+		execution.ReportDelay(rs.Shared, x.actor, e)
 	}
 }
 

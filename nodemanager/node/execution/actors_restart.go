@@ -54,6 +54,17 @@ func (at *ActorTable) announcePause(a *kernel.Actor) {
 	at.jobs.WarnOnce(a.Job, fmt.Sprintf("Actor %s %s.", a, what), `"mobula list actors" shows the cause.`+hint)
 }
 
+// ReportDelay makes each call that waits for an actor's restart use a retry, or fail with e. The actor's owner keeps its
+// calls until it has the outcome of the constructor, so it is told too.
+func ReportDelay(sh *kernel.Shared, a *kernel.Actor, e *mobulav1.ErrorValue) {
+	sh.Lifecycle.Routing().Unreached(&a.Actor, e, sh.Loop.Now())
+	sh.Loop.ApplyLifecycleEffects()
+	if l := a.Creation.From.Link; l != nil {
+		sh.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE,
+			&mobulav1.ActorGone{ActorId: a.ID[:], Incarnation: a.Incarnation(), Delay: e})
+	}
+}
+
 // endPause schedules the constructor t. After a failed restart, it first checks what a new actor would need.
 func (at *ActorTable) endPause(a *kernel.Actor, t *kernel.Task) {
 	if at.Loop.Closing() || t.Done() {

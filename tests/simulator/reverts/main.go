@@ -98,6 +98,10 @@ var reverts = []revert{
 // durableReverts are found by the seeds whose actors have the option durable.
 var durableReverts = []revert{
 	{
+		"an owner learns that its actor waits for a checkpoint", "nodemanager/cluster/forward/remoteactors.go",
+		"if starts && m.GetDelay() != nil &&", "if false &&",
+	},
+	{
 		"new code waits for the report of the earlier host", "nodemanager/cluster/recovery/replace_steps.go",
 		"if m.GetIncarnation() < 2 {", "if m != nil {",
 	},

@@ -1462,16 +1462,18 @@ class CancelTask(_message.Message):
     def __init__(self, handle: _Optional[int] = ..., reason: _Optional[str] = ..., superseded: bool = ...) -> None: ...
 
 class ActorGone(_message.Message):
-    __slots__ = ("actor_id", "incarnation", "death", "replaced")
+    __slots__ = ("actor_id", "incarnation", "death", "replaced", "delay")
     ACTOR_ID_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     DEATH_FIELD_NUMBER: _ClassVar[int]
     REPLACED_FIELD_NUMBER: _ClassVar[int]
+    DELAY_FIELD_NUMBER: _ClassVar[int]
     actor_id: bytes
     incarnation: int
     death: _value_pb2.ErrorValue
     replaced: bool
-    def __init__(self, actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., death: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., replaced: bool = ...) -> None: ...
+    delay: _value_pb2.ErrorValue
+    def __init__(self, actor_id: _Optional[bytes] = ..., incarnation: _Optional[int] = ..., death: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ..., replaced: bool = ..., delay: _Optional[_Union[_value_pb2.ErrorValue, _Mapping]] = ...) -> None: ...
 
 class Exit(_message.Message):
     __slots__ = ("reason",)
