@@ -111,7 +111,9 @@ func (lg *Lineage) awaitActorRecords(l *kernel.Link, refs []*ownership.Object) {
 	var latest uint64
 	for _, o := range refs {
 		if owner := SubmitterOf(o); IsHandleOfLocal(o) && owner != nil && owner.Node != l.Node && l.Session != nil {
-			latest = max(latest, kernel.TaskOfObject(o).Target().Recorded, lg.Write(o).Change())
+			if a := kernel.TaskOfObject(o).Target(); a != nil { // A constructor that is refused at once has no actor.
+				latest = max(latest, a.Recorded, lg.Write(o).Change())
+			}
 		}
 	}
 	if latest > lg.recorder.Committed() {
