@@ -47,7 +47,9 @@ func New(
 		records: make(map[id.Node]*mobulav1.NodeRecord), plain: make(map[id.Node]*mobulav1.NodeRecord),
 	}}
 	c.Kills = &KillRecords{Shared: k.Shared, recorder: k.Recorder}
-	c.RemoteActors = &RemoteActors{Shared: k.Shared, answers: o.Answers, actors: x.Actors, remote: r.Table}
+	c.RemoteActors = &RemoteActors{
+		Shared: k.Shared, answers: o.Answers, actors: x.Actors, barrier: p.Barrier, remote: r.Table,
+	}
 	c.Resolver = &Resolver{
 		Shared: k.Shared, objects: o.Table, resolver: x.Resolver, peers: p.Links, remote: r.Table,
 		remoteActors: c.RemoteActors,

@@ -4,6 +4,7 @@ import (
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
+	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
@@ -23,6 +24,7 @@ type RemoteActors struct {
 	*kernel.Shared
 	answers *objects.AnswerPacer
 	actors  *execution.ActorTable
+	barrier *peers.Barrier
 	remote  *remoteobjects.Table
 
 	notices []deathNotice // the deaths that have not been reported to the owners yet
@@ -96,6 +98,9 @@ func (ra *RemoteActors) SendDeathNotices() {
 	}
 	for _, d := range ra.notices {
 		if s := d.actor.Creation.From.Link.Session; s != nil && !ra.Loop.Closing() {
+			if d.actor.Detached() || d.actor.Name != "" {
+				ra.barrier.Hold(s) // The owner does not record this death, even if this node is lost.
+			}
 			ra.answers.SendInOrder(s, mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE,
 				&mobulav1.ActorGone{ActorId: d.actor.ID[:], Incarnation: d.actor.Incarnation(), Death: d.death})
 		}

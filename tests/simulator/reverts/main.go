@@ -98,6 +98,10 @@ var reverts = []revert{
 // durableReverts are found by the seeds whose actors have the option durable.
 var durableReverts = []revert{
 	{
+		"an owner hears of a death only after its commit", "nodemanager/cluster/forward/remoteactors.go",
+		"ra.barrier.Hold(s)", "_ = s",
+	},
+	{
 		"an owner learns that its actor waits for a checkpoint", "nodemanager/cluster/forward/remoteactors.go",
 		"if starts && m.GetDelay() != nil &&", "if false &&",
 	},
