@@ -54,8 +54,8 @@ func (at *ActorTable) announcePause(a *kernel.Actor) {
 	at.jobs.WarnOnce(a.Job, fmt.Sprintf("Actor %s %s.", a, what), `"mobula list actors" shows the cause.`+hint)
 }
 
-// ReportDelay makes each call that waits for an actor's restart use a retry, or fail with e. The actor's owner keeps its
-// calls until it has the outcome of the constructor, so it is told too.
+// ReportDelay makes each call that waits for an actor's restart use a retry, or fail with e. The actor's owner keeps
+// its calls until it has the outcome of the constructor, so it is told too.
 func ReportDelay(sh *kernel.Shared, a *kernel.Actor, e *mobulav1.ErrorValue) {
 	sh.Lifecycle.Routing().Unreached(&a.Actor, e, sh.Loop.Now())
 	sh.Loop.ApplyLifecycleEffects()
