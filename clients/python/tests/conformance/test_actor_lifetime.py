@@ -317,7 +317,7 @@ def test_an_abstract_class_is_refused_where_it_is_decorated():
         def f(self):
             return 1
 
-    with pytest.raises(TypeError, match=r"Can't instantiate abstract class .*Abstract.* with abstract method f"):
+    with pytest.raises(TypeError, match=r"Can't instantiate abstract class .*Abstract.* abstract method '?f"):
         ray.remote(Abstract)
     assert ray.get(ray.remote(num_cpus=0)(Concrete).remote().f.remote()) == 1
 

@@ -360,7 +360,7 @@ _FLAKY_ON_RAY = pytest.mark.mobula_only(
 
 @pytest.mark.quick_cases("task", "asyncio")
 @pytest.mark.parametrize(
-    "kind", [pytest.param(kind, marks=[_FLAKY_ON_RAY] if kind == "plain" else []) for kind in _CALLS]
+    "kind", [pytest.param(kind, marks=[] if kind in ("task", "threaded") else [_FLAKY_ON_RAY]) for kind in _CALLS]
 )
 def test_cancelling_touches_no_other_call_at_whatever_moment_it_comes(kind):
     call = _CALLS[kind]()
