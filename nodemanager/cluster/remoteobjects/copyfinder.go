@@ -95,7 +95,7 @@ func (cf *CopyFinder) holdersOf(o *ownership.Object) (nodes []peerref.Ref) {
 func (cf *CopyFinder) run() {
 	var lost []*lostCopy
 	cf.Loop.Locked(func() { lost, cf.unsent = cf.unsent, nil })
-	attempts, began := map[peerref.Ref]int{}, time.Now()
+	attempts, heard, began := map[peerref.Ref]int{}, map[peerref.Ref]bool{}, time.Now()
 	var named []peerref.Ref
 	for retry := backoff.New(kernel.RecordRetry, peers.SettlePauseMax); len(lost) > 0 && cf.Ctx.Err() == nil; {
 		var next []peerref.Ref
@@ -103,7 +103,11 @@ func (cf *CopyFinder) run() {
 			if next = cf.unasked(lost, named, attempts); len(next) == 0 {
 				late := time.Since(began) > cf.Limits.Answer
 				lost = slices.DeleteFunc(lost, func(x *lostCopy) bool {
-					return (late || !cf.keeper.keeps(x.object, x.Lost)) && cf.end(x, nil)
+					except := x.Lost
+					if !heard[x.Lost.Ref()] {
+						except = nil // The node may be about to be declared dead, and may have passed the ref on.
+					}
+					return (late || !cf.keeper.keeps(x.object, except)) && cf.end(x, nil)
 				})
 			}
 		})
@@ -114,7 +118,7 @@ func (cf *CopyFinder) run() {
 			if attempts[peer]++; len(lost) > 0 {
 				left, more, answered := cf.ask(peer, lost)
 				if lost, named = left, append(named, more...); answered {
-					attempts[peer] = copyAttempts
+					attempts[peer], heard[peer] = copyAttempts, true
 				}
 			}
 		}
