@@ -37,7 +37,6 @@ func (l *Machine) pauseRestarts(a *Actor, e *mobulav1.ErrorValue) {
 	a.restartPause = min(max(2*a.restartPause, restartPauseFirst), restartPauseMax)
 	if a.state != Alive {
 		waiting := a.Record.Identity().KeepsState(fmt.Errorf("its restart has failed: %s", e.GetMessage()))
-		l.chargePeers(a, waiting)
 		l.Routing().Unreached(a, waiting, l.now)
 	}
 }

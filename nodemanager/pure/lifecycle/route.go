@@ -212,6 +212,7 @@ func (r Routing) Unreached(a *Actor, e *mobulav1.ErrorValue, now int64) {
 		charged[t] = t.Extra.interruption != nil
 	}
 	r.requeueReturned(a, func(*mobulav1.ErrorValue) *mobulav1.ErrorValue { return e })
+	r.m.chargePeers(a, e)
 	for t := range a.Calls() {
 		if t.retries > 0 && !charged[t] {
 			t.retries--

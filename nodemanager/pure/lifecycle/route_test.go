@@ -162,6 +162,17 @@ func TestEachPeriodWithoutARouteCostsACallOneRetry(t *testing.T) {
 	r.expectSent(0, 1, 4)
 }
 
+func TestOnlyTheCallersNodeCountsAPeriodWithoutTheActor(t *testing.T) {
+	t.Parallel()
+	host := newHostNode(t)
+	host.l.Routing().HoldCalls(host.actor, true, 0)
+	call := host.peerCall(1, nil)
+	host.l.Routing().Unreached(host.actor, linkClosed, 0)
+	if host.expectSent(); call.Returned() != mobulav1.CallReturn_CALL_RETURN_INTERRUPTED {
+		t.Errorf("the host has ended the call with %v", call.Returned())
+	}
+}
+
 func TestOnlyTheCallersNodeRetriesAnException(t *testing.T) {
 	t.Parallel()
 	host := newHostNode(t)
