@@ -336,6 +336,11 @@ func (h *history) deaths(x *work) int {
 		return p.end == crashed && p.node.isLost() &&
 			!slices.ContainsFunc(later, func(q *process) bool { return q.node == p.node })
 	})
+	// A node uses a restart when it inherits the actor, even if it is lost before the constructor has been sent.
+	deaths += count(x.heirs, func(n *node) bool {
+		return n.isLost() && !slices.ContainsFunc(x.received, func(p *process) bool { return p.node == n }) &&
+			!slices.ContainsFunc(h.hops(x), func(hop hop) bool { return hop.from == n || hop.to == n })
+	})
 	return deaths + count(h.hops(x), func(hop hop) bool {
 		started := slices.ContainsFunc(x.received, func(p *process) bool { return p.node == hop.to })
 		return hop.to.isLost() && !started || x.op.Retries == 0 && hop.link.broken && !h.hadStarted(x, hop.link.closed)

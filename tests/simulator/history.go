@@ -124,6 +124,8 @@ type work struct {
 	// created says that the creator of a group has got its answer. recorded says that the control plane has recorded
 	// a group or an actor.
 	created, recorded bool
+	// heirs has the nodes that the control plane has allowed to restart an actor after the loss of its owner.
+	heirs []*node
 	// bundleHosts has the nodes that the record of a group has ever listed.
 	bundleHosts []*node
 	// broken says that a violation has already reported the loss of this actor. The errors of its calls are only

@@ -106,12 +106,26 @@ func (h *history) checkStop(in *incarnation) {
 	if in.killed = x.kills > count(x.incarnations, func(old *incarnation) bool { return old.killed }); in.killed {
 		return
 	}
+	if mayHaveLostHolds(h, x, p.node) {
+		x.abandoned = "its holders could not renew their holds within two leases"
+		return
+	}
 	symptom := heldActorStops
 	if x.job.exited != 0 && !x.op.Detached {
 		symptom = stopsWithDriver
 	}
 	h.report(symptom, x, "%v stops actor %v", p.node, x)
 	x.broken = true
+}
+
+// mayHaveLostHolds reports whether an actor's owner has been down for two leases, and all holders are cut off from the
+// host that has become its owner.
+func mayHaveLostHolds(h *history, x *work, host *node) bool {
+	down := x.owner().declaredDead
+	return !x.op.Detached && down != 0 && h.clock.Now()-down >= 2*scenario.Lease &&
+		!slices.ContainsFunc(h.processes, func(p *process) bool {
+			return h.holds(p, x) && !h.cutOff(p.node, host, down)
+		})
 }
 
 // mustRun reports whether nothing has happened that allows a node to stop a running actor.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"log/slog"
+	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -72,7 +73,7 @@ func (s *servers) Apply(ctx context.Context, batch *mobulav1.Batch) (*mobulav1.B
 	}
 	after := s.Stale()
 	s.history.noteRecordedGroups(after)
-	noteRecordedActors(s.history, batch, result.GetResults())
+	noteRecordedActors(s.history, s.sender, batch, result.GetResults())
 	if s.sender != nil {
 		s.history.trace.commands(s.sender, batch, result.GetResults())
 		checkRepetition(s.history, s.sender, batch)
@@ -162,10 +163,18 @@ func must(err error) {
 	}
 }
 
-// noteRecordedActors notes the actors whose records a batch has created.
-func noteRecordedActors(h *history, batch *mobulav1.Batch, results []*mobulav1.CommandResult) {
+// noteRecordedActors notes the actors whose records a batch has created, and those that its sender has inherited.
+func noteRecordedActors(h *history, sender *node, batch *mobulav1.Batch, results []*mobulav1.CommandResult) {
 	for i, r := range results {
-		if m := batch.GetCommands()[i].GetCreateActor(); m != nil && r.GetCode() == mobulav1.ResultCode_RESULT_CODE_OK {
+		if r.GetCode() != mobulav1.ResultCode_RESULT_CODE_OK {
+			continue
+		}
+		if m := batch.GetCommands()[i].GetInheritActor(); m != nil {
+			if x := h.byID[id.Task(m.GetActorId())]; x != nil && !slices.Contains(x.heirs, sender) {
+				x.heirs = append(x.heirs, sender)
+			}
+		}
+		if m := batch.GetCommands()[i].GetCreateActor(); m != nil {
 			if x := h.byID[id.Task(m.GetActorId())]; x != nil {
 				x.recorded = true
 			}
