@@ -283,16 +283,23 @@ func (cr *CallRouter) OnRefused(a *kernel.Actor) {
 	cr.TakeCalls(a)
 }
 
-// TakeCalls moves the calls of this node's own record of an actor to routes. Its executor must have none of them.
+// TakeCalls moves the calls of this node's own record of an actor to routes. Its executor must have none of them. The
+// calls of a job that has ended fail, because such a job has no links.
 func (cr *CallRouter) TakeCalls(a *kernel.Actor) {
 	cr.locator.forget(a.ID)
+	var ended []*route
 	cr.move(a, func(t *kernel.Task) *kernel.Actor {
 		r := cr.find(t.Template.Job, a.ID)
 		if r == nil {
-			r = cr.add(t.Template.Job, a.ID, a.Handle, a.Template.Name)
+			if r = cr.add(t.Template.Job, a.ID, a.Handle, a.Template.Name); r.Job.Ended() {
+				ended = append(ended, r)
+			}
 		}
 		return r.Actor
 	}, a.Identity().Restarting)
+	for _, r := range ended {
+		cr.fail(r, r.Job.EndError())
+	}
 }
 
 // LinkEnded looks for new routes instead of those over a closed link.
