@@ -42,7 +42,8 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 	if kind == mobulav1.ErrorKind_ERROR_KIND_TASK_FAILED && x.op.Raises || isFinalError(h, x, kind) {
 		return "the task has raised it"
 	}
-	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && x.parent.cancelled &&
+	callsOwnChild := kind == mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED && x.actor != nil && x.actor.parent == x.parent
+	if (kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED || callsOwnChild) && x.parent.cancelled &&
 		reader == x.owner() && h.hasLostALink() {
 		return "the attempt that has submitted it was cancelled after a link had closed"
 	}
