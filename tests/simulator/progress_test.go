@@ -117,3 +117,29 @@ func TestARestartedActorGetsTheNameOfItsOrphanWithoutWaitingForASilentNode(t *te
 		want: []string{"n2 is declared dead", `v2b in \S+ starts`, "HEALED"},
 	}})
 }
+
+// silentHolder has node 3 store a result without retries, and keep its ref. Node 3 is then cut off from the reader.
+func silentHolder(d time.Duration, want ...string) raceCase {
+	return raceCase{
+		jobs: []scenario.Job{{Node: 1, Script: ops{
+			{ID: 6, Kind: scenario.Task, Body: ops{pause(7, 300*time.Millisecond)}}, // The ref reaches node 3 first.
+			{ID: 1, Kind: scenario.Task, On: 3, Hard: true, Stored: true, Args: vars{6}},
+			{ID: 2, Kind: scenario.Actor, On: 3, Hard: true, Refs: vars{1}, Body: ops{keep(3, 1)}},
+			pause(4, 2*time.Second), get(5, 1),
+		}}},
+		faults: []scenario.Fault{
+			lasting(d, fault(scenario.Cut, 2, time.Second, 3, 1)),
+			fault(scenario.Reset, 2, time.Second+time.Millisecond, 3, 1),
+		},
+		want: want,
+	}
+}
+
+// With the lease of the simulator, the two attempts take six seconds, and the search ends after ten.
+func TestTheSearchForACopyWaitsForASilentHolder(t *testing.T) {
+	t.Parallel()
+	runRaces(t, map[string]raceCase{
+		"it answers again": silentHolder(8*time.Second, "HEALED", "gets v1"),
+		"it stays silent":  silentHolder(20*time.Second, "gets an error for v1: OBJECT_LOST", "HEALED"),
+	})
+}

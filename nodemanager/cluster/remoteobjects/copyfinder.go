@@ -17,7 +17,7 @@ import (
 const (
 	// copyDialTimeout is how long a search for copies waits for the link to one node.
 	copyDialTimeout = 3 * time.Second
-	// copyAttempts is how often it asks a node that does not answer.
+	// copyAttempts is how often it asks a node that does not answer. The count starts again if that node renews a hold.
 	copyAttempts = 2
 )
 
@@ -79,15 +79,41 @@ func (cf *CopyFinder) Search(o *ownership.Object, v *ownership.Value, from CopyS
 	return true
 }
 
-// holdersOf returns the peers that hold an object.
-func (cf *CopyFinder) holdersOf(o *ownership.Object) (nodes []peerref.Ref) {
+// holdingLinks returns the open links over which peers hold an object.
+func (cf *CopyFinder) holdingLinks(o *ownership.Object) (links []*kernel.Link) {
 	holders, _ := o.Holders()
 	for _, number := range holders {
 		if s := cf.Loop.Session(number); s != nil && s.Link != nil {
-			nodes = append(nodes, s.Link.Ref())
+			links = append(links, s.Link)
 		}
 	}
+	return links
+}
+
+// holdersOf returns the peers that hold an object.
+func (cf *CopyFinder) holdersOf(o *ownership.Object) (nodes []peerref.Ref) {
+	for _, l := range cf.holdingLinks(o) {
+		nodes = append(nodes, l.Ref())
+	}
 	return nodes
+}
+
+// askedPeers is what one search knows about the peers.
+type askedPeers struct {
+	attempts map[peerref.Ref]int
+	heard    map[peerref.Ref]bool // the peers that have answered
+	links    map[*kernel.Link]bool
+	named    []peerref.Ref // the peers that other peers have named
+}
+
+// noteLinks gives new attempts to the silent peers that hold a value over a link which the search has not seen.
+func (p *askedPeers) noteLinks(links []*kernel.Link) {
+	for _, l := range links {
+		if !p.links[l] {
+			p.links[l] = true
+			delete(p.attempts, l.Ref())
+		}
+	}
 }
 
 // run searches for the values that one event has lost. While a closed link still holds some of them, it waits for the
@@ -95,16 +121,19 @@ func (cf *CopyFinder) holdersOf(o *ownership.Object) (nodes []peerref.Ref) {
 func (cf *CopyFinder) run() {
 	var lost []*lostCopy
 	cf.Loop.Locked(func() { lost, cf.unsent = cf.unsent, nil })
-	attempts, heard, began := map[peerref.Ref]int{}, map[peerref.Ref]bool{}, time.Now()
-	var named []peerref.Ref
+	asked := &askedPeers{attempts: map[peerref.Ref]int{}, heard: map[peerref.Ref]bool{}, links: map[*kernel.Link]bool{}}
+	began := time.Now()
 	for retry := backoff.New(kernel.RecordRetry, peers.SettlePauseMax); len(lost) > 0 && cf.Ctx.Err() == nil; {
 		var next []peerref.Ref
 		cf.Loop.Locked(func() {
-			if next = cf.unasked(lost, named, attempts); len(next) == 0 {
-				late := time.Since(began) > cf.Limits.Answer
+			late := time.Since(began) > cf.Limits.Answer
+			for i := 0; i < len(lost) && !late; i++ {
+				asked.noteLinks(cf.holdingLinks(lost[i].object))
+			}
+			if next = cf.unasked(lost, asked); len(next) == 0 {
 				lost = slices.DeleteFunc(lost, func(x *lostCopy) bool {
 					except := x.Lost
-					if !heard[x.Lost.Ref()] {
+					if !asked.heard[x.Lost.Ref()] {
 						except = nil // The node may be about to be declared dead, and may have passed the ref on.
 					}
 					return (late || !cf.keeper.keeps(x.object, except)) && cf.end(x, nil)
@@ -115,29 +144,26 @@ func (cf *CopyFinder) run() {
 			retry.Wait(cf.Ctx)
 		}
 		for _, peer := range next {
-			if attempts[peer]++; len(lost) > 0 {
+			if asked.attempts[peer]++; len(lost) > 0 {
 				left, more, answered := cf.ask(peer, lost)
-				if lost, named = left, append(named, more...); answered {
-					attempts[peer], heard[peer] = copyAttempts, true
-				}
+				lost, asked.named, asked.heard[peer] = left, append(asked.named, more...), answered
 			}
 		}
 	}
 }
 
 // unasked returns the live nodes that a search knows and must still ask.
-func (cf *CopyFinder) unasked(
-	lost []*lostCopy, named []peerref.Ref, attempts map[peerref.Ref]int,
-) (next []peerref.Ref) {
+func (cf *CopyFinder) unasked(lost []*lostCopy, asked *askedPeers) (next []peerref.Ref) {
 	seen := make(map[peerref.Ref]bool)
 	add := func(nodes []peerref.Ref) {
 		for _, p := range nodes {
-			if !seen[p] && attempts[p] < copyAttempts && p.Known() && p.Node != cf.ID && !cf.peers.HasDied(p) {
+			if !seen[p] && !asked.heard[p] && asked.attempts[p] < copyAttempts && p.Known() && p.Node != cf.ID &&
+				!cf.peers.HasDied(p) {
 				seen[p], next = true, append(next, p)
 			}
 		}
 	}
-	add(named)
+	add(asked.named)
 	for _, x := range lost {
 		add(cf.holdersOf(x.object))
 		add(x.peers)
