@@ -10,7 +10,6 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
-	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 )
 
 const (
@@ -69,13 +68,6 @@ type located struct {
 	unreachable error // why the actor has not been found for execution.LookupTimeout
 }
 
-// isDeclined reports whether a handle is that of an actor which this node has returned to its owner. The error of its
-// constructor then says nothing about the actor.
-func isDeclined(handle *ownership.Object) bool {
-	t := kernel.TaskOfObject(handle)
-	return t != nil && t.Target() != nil && t.Target().WasDeclined()
-}
-
 // answer says what this node knows about an actor.
 func (al *ActorLocator) answer(aid id.Actor) (*mobulav1.ActorLocation, *mobulav1.ErrorValue) {
 	a, handle := al.actors.Get(aid), al.Dir.Lookup(aid.Object(0))
@@ -122,8 +114,7 @@ func (al *ActorLocator) answer(aid id.Actor) (*mobulav1.ActorLocation, *mobulav1
 		m.State = mobulav1.ActorLocation_STATE_PENDING
 	case al.remote.UpstreamOf(handle) != nil:
 		m.Next = append(m.Next, peerAddressOf(al.remote.UpstreamOf(handle)))
-	case a == nil && !kernel.IsBorrowed(handle) && handle.Value() != nil && handle.Value().Failed &&
-		!isDeclined(handle):
+	case a == nil && !kernel.IsBorrowed(handle) && handle.Value() != nil && handle.Value().Failed:
 		m.State = mobulav1.ActorLocation_STATE_DEAD
 		return m, execution.NotCreated(aid, handle)
 	default: // The handle's owner may be out of reach. Only that node knows whether the id is an alias.

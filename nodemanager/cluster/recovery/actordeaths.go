@@ -7,7 +7,6 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/cluster/remoteobjects"
 	"github.com/mobula-dev/mobula/nodemanager/node/execution"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
-	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownertransfer"
 )
@@ -58,22 +57,26 @@ func (ad *ActorDeaths) KillIfRecorded(a *kernel.Actor) {
 	})
 }
 
-// OnCreationFailed keeps the calls and the handle of a durable actor from failing if this node only declines the actor.
-// Its owner then tries other nodes, or repeats the restart.
+// OnCreationFailed keeps the calls and the handle of an actor from failing if this node only declines the actor. Its
+// owner then tries other nodes, or repeats the restart.
 func (ad *ActorDeaths) OnCreationFailed(a *kernel.Actor, e *mobulav1.ErrorValue) {
-	if !a.HasDurableCalls() || a.State() == lifecycle.Dead || a.OnTrial() || !isDeclinedBy(a, e) {
+	if !a.ReturnsToOwner(e) {
 		return
 	}
 	a.Decline()
 	ad.replace.moveCalls(a)
-	ad.replace.giveUpLater(a)
+	if kernel.IsBorrowed(a.Handle) {
+		ad.actors.MakeRemote(a)
+	} else { // Nothing else holds the handle, or the link to the owner has closed.
+		ad.replace.giveUpLater(a)
+	}
 }
 
 // OnDied withdraws the records of an actor that is permanently dead. It returns false if the node must still record the
 // death.
 func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (recorded bool) {
 	ad.lineage.Revoke(a.Job, a.Handle.ID)
-	if isDeclinedBy(a, death) {
+	if a.IsDeclinedBy(death) {
 		a.Decline()
 	}
 	if a.WasDeclined() {
@@ -127,13 +130,6 @@ func (ad *ActorDeaths) endsWithItsJob(a *kernel.Actor) bool {
 	j := a.Job
 	return !a.OutlivesDriver() &&
 		(j.Ended() || j.Driverless() || j.DriverLink == nil && j.Driver != nil && ad.Loop.Session(j.Driver.ID) == nil)
-}
-
-// isDeclinedBy reports whether an actor has died on this node only because the node could not start it. Its owner then
-// creates it elsewhere.
-func isDeclinedBy(a *kernel.Actor, death *mobulav1.ErrorValue) bool {
-	return a.Creation.ForwardedHere() && a.LastWorker == nil && a.CreationTask() == &a.Creation.Task &&
-		a.Creation.Stopped() == nil && kernel.Declines(death)
 }
 
 // ownerMayRestart reports whether another node owns an actor, and may restart it when this node is gone. The restarts

@@ -235,7 +235,7 @@ func (ah *ActorHandover) OnReattach(s *kernel.Session, question []byte, r *mobul
 			ah.remoteActors.SendCheckpoint(a, o, a.Checkpoint.Version, s.Link)
 		}
 	case a.State() != lifecycle.Dead:
-	case !a.MayRunElsewhere() && !a.WasDeclined():
+	case !a.MayRunElsewhere():
 		r.Location.State, r.Location.Incarnation, r.Error = mobulav1.ActorLocation_STATE_DEAD,
 			a.Incarnation(), a.Death()
 	case ah.lingeringWorker(a) != nil:

@@ -14,13 +14,20 @@ import (
 // ReturnResult turns a result of a forwarded task that has failed on this node into a borrowed object, and reports
 // whether it did. The owner may run the task elsewhere, so local waiters must get the outcome from the owner.
 func (rt *Table) ReturnResult(t *kernel.Task, o *ownership.Object, failure []byte) bool {
+	creation := t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && t.Target() != nil
 	switch l := t.From.Link; {
 	case l == nil || o.Value() != nil:
 		return false
 	case o.Producer != t: // The task has reached this node a second time, and its other copy has taken the result.
 		return false
+	case creation && t.Target().WasDeclined():
+		rt.returner.withdrawHandle(l, t, o, failure)
+		return false
 	case l.Session == nil:
 		return rt.mover.AskOwnerInstead(l, t, o, failure)
+	case creation && t.Target().ReturnsToOwner(errorvalue.Decode(failure)):
+		rt.returner.returnAndBorrow(l, t, o, failure)
+		return true
 	case t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION:
 		return rt.returner.returnFunctionResult(l, t, o, failure)
 	case t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD &&
@@ -59,22 +66,26 @@ func (rr *resultReturner) returnFunctionResult(
 ) bool {
 	borrow := t.HasAdopted(o) ||
 		!kernel.HeldOnlyBy(t.From, o) && (t.MustCommit() || kernel.Declines(errorvalue.Decode(failure)))
-	if !borrow {
-		return false
+	if borrow {
+		rr.returnAndBorrow(l, t, o, failure)
 	}
+	return borrow
+}
+
+// returnAndBorrow answers the peer with a failure, and waits for the outcome of the peer's next attempt.
+func (rr *resultReturner) returnAndBorrow(l *kernel.Link, t *kernel.Task, o *ownership.Object, failure []byte) {
 	t.MarkReturned()
-	answer := rr.withdrawResult(l, t, o, failure)
+	answer := rr.withdrawResult(t, o, failure)
 	rr.remote.borrowResult(l, t, o)
 	rr.answers.SendInOrder(l.Session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
 	rr.awaitOwner(o)
-	return true
 }
 
 // returnCallResult is ReturnResult for a call that goes back to its caller. It always answers the peer. The result is
 // borrowed if AdoptResult has adopted it, or if something on this node holds it.
 func (rr *resultReturner) returnCallResult(l *kernel.Link, t *kernel.Task, o *ownership.Object, failure []byte) bool {
 	borrow := t.HasAdopted(o) || !kernel.HeldOnlyBy(t.From, o)
-	answer := rr.withdrawResult(l, t, o, failure)
+	answer := rr.withdrawResult(t, o, failure)
 	answer.Returned = whyReturned(t, failure)
 	t.MarkReturned()
 	rr.answers.QueueDecline(l.Session, answer)
@@ -85,19 +96,22 @@ func (rr *resultReturner) returnCallResult(l *kernel.Link, t *kernel.Task, o *ow
 	return borrow
 }
 
+// withdrawHandle answers the owner of a declined actor, and drops that owner's hold, which is the only one. The handle
+// is then freed in this event. A ref or a lookup that found the error in it would take the actor for dead.
+func (rr *resultReturner) withdrawHandle(l *kernel.Link, t *kernel.Task, o *ownership.Object, failure []byte) {
+	if answer := rr.withdrawResult(t, o, failure); l.Session != nil {
+		rr.answers.SendInOrder(l.Session, mobulav1.FrameKind_FRAME_KIND_RESULT, answer)
+	}
+}
+
 // withdrawResult withdraws a result from the peer's session. It returns the answer that the caller must send instead.
-func (rr *resultReturner) withdrawResult(
-	l *kernel.Link,
-	t *kernel.Task,
-	o *ownership.Object,
-	failure []byte,
-) *mobulav1.Result {
+func (rr *resultReturner) withdrawResult(t *kernel.Task, o *ownership.Object, failure []byte) *mobulav1.Result {
 	m := &rr.scratchSubmit
 	execution.ResetSubmit(m)
 	if err := m.UnmarshalVTUnsafe(t.Raw); err != nil {
 		panic("invariant: decode a spec that was decoded before: " + err.Error())
 	}
-	rr.Dir.Withdraw(o, l.Session.ID)
+	rr.Dir.Withdraw(o, t.From.ID)
 	return &mobulav1.Result{Sequence: m.GetSequence(), Index: o.ID.Index(), Value: failure}
 }
 

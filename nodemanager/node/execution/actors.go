@@ -302,7 +302,7 @@ func (at *ActorTable) OnDead(a *kernel.Actor, death *mobulav1.ErrorValue) {
 	if a.Remote() {
 		return // The actor's owner reports its death.
 	}
-	if o := a.Creation.Object(); o.Value() == nil {
+	if o := a.Creation.Object(); o.Value() == nil && !kernel.IsBorrowed(o) {
 		at.objects.Resolve(o, objects.FailedValue(at.tasks.encodeError(a.Creation,
 			a.DeathError(mobulav1.Execution_EXECUTION_MAY_HAVE_EXECUTED))))
 	}

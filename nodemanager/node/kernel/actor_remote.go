@@ -112,6 +112,18 @@ func (a *Actor) EndHandover() { a.Placement.claiming = false }
 // NoteCreator notes the node whose death makes the actor an orphan, or the zero value.
 func (a *Actor) NoteCreator(creator peerref.Ref) { a.Placement.Creator = creator }
 
+// IsDeclinedBy reports whether an error means only that this node could not start the actor. Its owner then creates it
+// elsewhere.
+func (a *Actor) IsDeclinedBy(e *mobulav1.ErrorValue) bool {
+	return a.Creation.ForwardedHere() && a.LastWorker == nil && a.CreationTask() == &a.Creation.Task &&
+		a.Creation.Stopped() == nil && Declines(e)
+}
+
+// ReturnsToOwner reports whether the actor's handle and its calls must outlast an error of its constructor.
+func (a *Actor) ReturnsToOwner(e *mobulav1.ErrorValue) bool {
+	return a.State() != lifecycle.Dead && !a.OnTrial() && a.IsDeclinedBy(e)
+}
+
 // Decline notes that the actor's owner will create it elsewhere.
 func (a *Actor) Decline() { a.Placement.declined, a.DeathRecordedByPeer = true, true }
 
@@ -124,7 +136,7 @@ func (a *Actor) LeaveDeathToPeer() { a.DeathRecordedByPeer = true }
 
 // MayRunElsewhere reports whether the actor is dead only as far as this node knows. It has stopped because this node
 // lost its owner or its job, and another node may restart it. Or this node has released it, and it runs until its host
-// has no handle either. Or its code is being replaced. Or it has durable calls, and this node has declined it.
+// has no handle either. Or its code is being replaced. Or this node has declined it.
 func (a *Actor) MayRunElsewhere() bool {
 	if a.Remote() || a.State() != lifecycle.Dead {
 		return false
@@ -133,6 +145,6 @@ func (a *Actor) MayRunElsewhere() bool {
 	cutOff := death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_SESSION_CLOSED ||
 		death.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST ||
 		death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_OWNER_DIED
-	return a.LivesRemotely() || a.WasReplaced() || a.WasDeclined() && a.HasDurableCalls() ||
+	return a.LivesRemotely() || a.WasReplaced() || a.WasDeclined() ||
 		cutOff && a.Movable() && !a.Killed && a.Job.DriverLink != nil
 }

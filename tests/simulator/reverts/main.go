@@ -126,6 +126,14 @@ var durableReverts = []revert{
 		"if others.lackCopy(f.places) {", "if f == nil {",
 	},
 	{
+		"a declined handle keeps no error", "nodemanager/cluster/remoteobjects/table_return.go",
+		"\t\trt.returner.withdrawHandle(l, t, o, failure)\n", "",
+	},
+	{
+		"the moved calls of an ended job fail", "nodemanager/cluster/forward/callrouter.go",
+		"\t\tcr.fail(r, r.Job.EndError())\n", "\t\t_ = r\n",
+	},
+	{
 		"a durable call is answered only after its commit", "nodemanager/node/checkpoints/committer_commit.go",
 		"\t\tcm.send(in, m)\n\t\treturn\n", "\t\tcm.onCommitted(in)\n\t\treturn\n",
 	},
@@ -137,6 +145,10 @@ var durableReverts = []revert{
 
 // speculationReverts are found by the seeds whose tasks may have extra attempts.
 var speculationReverts = []revert{
+	{
+		"the search for a copy waits for a silent node", "nodemanager/cluster/remoteobjects/copyfinder.go",
+		"if !asked.heard[x.Lost.Ref()] {", "if false {",
+	},
 	{
 		"a node resolves the result of an attempt only after its owner has accepted it",
 		"nodemanager/node/execution/tasks_speculation.go",
