@@ -373,8 +373,9 @@ func (oc *objectClaimer) findOwners(ctx context.Context, x *ownerSearch, objects
 	self := peerref.OfRecord(oc.NodeRef())
 	addresses := map[peerref.Ref]peerref.Ref{self: self}
 	for _, oid := range objects {
-		r := actors[oid]
-		if isLost(r) && !r.GetDetached() && x.actors[oid].GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD {
+		r, before := actors[oid], x.actors[oid]
+		if isLost(r) && !r.GetDetached() && (before.GetStatus() != mobulav1.ActorStatus_ACTOR_STATUS_DEAD ||
+			before.GetIncarnation() != r.GetIncarnation()) {
 			// The actor was lost after the claims. Its last node counts as another lost owner, which repeats them.
 			owners[oid] = peerref.OfRecord(r.GetNode())
 		}

@@ -146,6 +146,10 @@ var durableReverts = []revert{
 // speculationReverts are found by the seeds whose tasks may have extra attempts.
 var speculationReverts = []revert{
 	{
+		"a holder claims an actor again after the loss of the winner", "nodemanager/cluster/recovery/objectclaimer.go",
+		"before.GetIncarnation() != r.GetIncarnation()", "false",
+	},
+	{
 		"the search for a copy waits for a silent node", "nodemanager/cluster/remoteobjects/copyfinder.go",
 		"if !asked.heard[x.Lost.Ref()] {", "if false {",
 	},
