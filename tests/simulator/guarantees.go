@@ -88,6 +88,9 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 	if x.op.Kind == scenario.Task && kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST && h.isCutOffFromBundle(x) {
 		return "the task is cut off from its bundle"
 	}
+	if x.op.Kind == scenario.Task && kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST && mayBeLostBehindCommit(h, x) {
+		return "the task has no retries, and its frame may have waited for a commit when its link broke"
+	}
 	if x.op.Kind == scenario.Task {
 		return when(slices.Contains(crashedKinds, kind) && h.lostAttempts(x) > x.op.Retries &&
 			!hasReachableCopy(h, x),
@@ -97,6 +100,16 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 		return h.reasonToFailCall(x, kind)
 	}
 	return ""
+}
+
+// mayBeLostBehindCommit reports whether a task without retries has never left its owner, one of whose links broke just
+// after the task's submission. The owner may have held back the frames of that link, and counts those as sent.
+func mayBeLostBehindCommit(h *history, x *work) bool {
+	return x.op.Retries == 0 && len(x.received) == 0 && len(h.hops(x)) == 0 &&
+		slices.ContainsFunc(h.links, func(l *link) bool {
+			return l.broken && slices.Contains(l.nodes[:], x.owner()) && l.closed >= x.at &&
+				l.closed <= committedBy(h, x.owner(), x.at)
+		})
 }
 
 // hasLostALink reports whether a session between two nodes has closed, or one of its nodes is down.
@@ -257,9 +270,10 @@ func (x *work) lacksRecord() bool {
 	return slices.ContainsFunc(slices.Concat(x.args, x.passed), func(y *work) bool { return preventsRecord(y, x) })
 }
 
-// endsBefore reports whether some work has had a value before the last run of a task ended.
+// endsBefore reports whether some work has had a value before the last run of a task ended, or else before the
+// task's owner was lost.
 func endsBefore(named, task *work) bool {
-	ended := task.runs[len(task.runs)-1].finished
+	ended := cmp.Or(task.runs[len(task.runs)-1].finished, task.owner().lost)
 	return slices.ContainsFunc(named.runs, func(r *run) bool {
 		return r.finished != 0 && (ended == 0 || r.finished < ended)
 	})
