@@ -4,6 +4,8 @@ them.
 
 from __future__ import annotations
 
+import re
+
 import pytest
 import ray
 
@@ -88,29 +90,36 @@ def test_arguments_of_init(with_arguments, request):
 @pytest.mark.parametrize(
     ("arguments", "error", "words"),
     [
-        ({"num_cpus": -1}, ValueError, "Resource quantities must be nonnegative"),
-        ({"num_gpus": -1}, ValueError, "Resource quantities must be nonnegative"),
-        ({"resources": {"x": -1}}, ValueError, "Resource quantities must be nonnegative. Violated by resource 'x'"),
-        ({"resources": {"CPU": 1}}, (ValueError, AssertionError), "num_cpus"),
+        ({"num_cpus": -1}, "ValueError", "Resource quantities must be nonnegative"),
+        ({"num_gpus": -1}, "ValueError", "Resource quantities must be nonnegative"),
+        ({"resources": {"x": -1}}, "ValueError", "Resource quantities must be nonnegative. Violated by resource 'x'"),
+        ({"resources": {"CPU": 1}}, "ValueError, AssertionError", "num_cpus"),
         (
             {"object_store_memory": 1000},
-            ValueError,
+            "ValueError",
             "Attempting to cap object store memory usage at 1000 bytes, but the minimum allowed is",
         ),
-        ({"_system_config": [1]}, TypeError, "The _system_config must be a dict"),
-        ({"_temp_dir": "relative"}, ValueError, "temp_dir must be absolute path or None"),
-        ({"namespace": 1}, TypeError, "namespace must be None or a string"),
-        ({"namespace": ""}, ValueError, '"" is not a valid namespace'),
-        ({"local_mode": True}, RuntimeError, "`local_mode` is no longer supported"),
-        ({"no_such_option": 1}, RuntimeError, r"Unknown keyword argument\(s\): no_such_option"),
-        ({"runtime_env": {"env_vars": {"a": 1}}}, TypeError, "env_vars"),
+        ({"_system_config": [1]}, "TypeError", "The _system_config must be a dict"),
+        ({"_temp_dir": "relative"}, "ValueError", "temp_dir must be absolute path or None"),
+        ({"namespace": 1}, "TypeError", "namespace must be None or a string"),
+        ({"namespace": ""}, "ValueError", '"" is not a valid namespace'),
+        ({"local_mode": True}, "RuntimeError", "`local_mode` is no longer supported"),
+        ({"no_such_option": 1}, "RuntimeError", r"Unknown keyword argument\(s\): no_such_option"),
+        ({"runtime_env": {"env_vars": {"a": 1}}}, "TypeError", "env_vars"),
     ],
     ids=lambda x: str(x)[:40],
 )
-def test_arguments_that_cannot_be(_backend, arguments, error, words):
-    with pytest.raises(error, match=words):
-        ray.init(include_dashboard=False, **arguments)
-    assert not ray.is_initialized()
+def test_arguments_that_cannot_be(program, arguments, error, words):
+    # After a refused init, Ray's processes run until the program exits. Later clusters need the port of their agent.
+    done = program(f"""
+        import ray
+        try:
+            ray.init(include_dashboard=False, **{arguments!r})
+        except ({error}) as error:
+            print(ray.is_initialized(), error)
+        """)
+    assert done.returncode == 0 and done.stdout.startswith("False "), done.stderr
+    assert re.search(words, done.stdout)
 
 
 def test_what_needs_a_session(program):

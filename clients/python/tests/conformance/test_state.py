@@ -213,11 +213,15 @@ def test_log_files():
 
 
 def test_logs_that_are_not_there():
+    from .conftest import BACKEND
+
     node = ray.get_runtime_context().get_node_id()
     actor = "0" * len(Actor.remote()._actor_id.hex())
     for which in ({"filename": "nothing.out"}, {"filename": "../../etc/passwd"}):
         with pytest.raises(state.exception.RayStateApiException):
-            list(state.get_log(node_id=node, **which))
+            # About one time in twenty, Ray 2.60 answers with an empty log instead of its error.
+            for _ in range(10 if BACKEND == "ray" else 1):
+                assert list(state.get_log(node_id=node, **which)) == []
     with pytest.raises(state.exception.RayStateApiException):
         list(state.get_log(actor_id=actor))
     with pytest.raises(ValueError):
