@@ -432,6 +432,10 @@ func namesExhaustedTask(h *history, x *work) bool {
 // reasonToFailCall returns why a call may fail. Only the caller's node and the actor's hosts count.
 func (h *history) reasonToFailCall(x *work, kind mobulav1.ErrorKind) string {
 	for _, actor := range h.candidates(x.actor) {
+		// The call may have used its retries while the earlier code could not restart, even before any commit.
+		if actor.life.hinderedUntil > x.at && kind == mobulav1.ErrorKind_ERROR_KIND_ACTOR_UNAVAILABLE {
+			return hindrance(h, actor, x.at)
+		}
 		if actor.keepsState() {
 			if reason := hindrance(h, actor, x.at); reason != "" && slices.Contains(interruptedKinds, kind) {
 				return reason
