@@ -62,7 +62,7 @@ func actorsAt(l *kernel.Link) []*kernel.Actor {
 		}
 	}
 	for _, t := range forward.TasksAt(l) {
-		if t.Spec.Kind == lifecycle.Creation && t.Actor() != nil {
+		if t.Spec.Kind == lifecycle.Creation && t.Actor() != nil && t.Run != 0 { // The others were never sent.
 			actors = append(actors, kernel.ActorOf(t.Actor()))
 		}
 	}

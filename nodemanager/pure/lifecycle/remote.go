@@ -89,7 +89,7 @@ func (l *Machine) RemoteGone(
 			t.grantRetry()
 		}
 		switch {
-		case t.Spec.Kind == Creation: // it uses the actor's restarts instead of retries
+		case t.Spec.Kind == Creation && sent: // it uses the actor's restarts instead of retries
 			l.markDone(t)
 			l.emitOutcome(Effect{Kind: Drop, Task: t})
 			l.Routing().awaitHost(t.actor, cause)
