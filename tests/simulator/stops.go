@@ -39,7 +39,7 @@ func (w *world) recordedKills(fail failure) {
 	for _, x := range filter(w.history.works, func(x *work) bool { return x.op.Kind == scenario.Actor }) {
 		cause := actorRecord(view, x).GetCause()
 		invented := x.kills == 0 && cause.GetKind() == mobulav1.CauseKind_CAUSE_KIND_KILLED &&
-			(x.abandoned == "" || cause.GetMessage() == forward.KilledByProgram)
+			(x.abandoned == "" && !w.history.hasLostCreator(x) || cause.GetMessage() == forward.KilledByProgram)
 		if invented || hasDiedOfKill(w.history, x) && !strings.Contains(cause.GetMessage(), "killed") {
 			fail(wrongCause, x, "%v has got %d kills, and its record has the cause {%v}", x, x.kills, cause)
 		}
