@@ -15,6 +15,8 @@ func (c objectPort) Source(oid id.Object) kernel.Source { return c.Remote.Table.
 
 func (c objectPort) Lender(o *ownership.Object) *kernel.Link { return c.Remote.Lenders.LinkOf(o) }
 
+func (c objectPort) ClosedLink(s ownership.Session) *kernel.Link { return c.Remote.Keeper.LinkOf(s) }
+
 func (c objectPort) Borrow(s *kernel.Session, oid id.Object, lent bool) *ownership.Object {
 	return c.Remote.Table.OnNamed(s, oid, lent)
 }

@@ -143,3 +143,31 @@ func TestTheSearchForACopyWaitsForASilentHolder(t *testing.T) {
 		"it stays silent":  silentHolder(20*time.Second, "gets an error for v1: OBJECT_LOST", "HEALED"),
 	})
 }
+
+// cutOffHolder has an actor on node 3 keep a large put of node 2. Node 2 is cut off from node 3, and then drained.
+func cutOffHolder(more []scenario.Fault, want ...string) raceCase {
+	return raceCase{
+		jobs: []scenario.Job{{Node: 1, Script: ops{
+			isolated(1, 3),
+			{ID: 2, Kind: scenario.Task, On: 2, Hard: true, Refs: vars{1}, Body: ops{
+				{ID: 3, Kind: scenario.Put, Stored: true},
+				{ID: 4, Kind: scenario.Call, Target: 1, Refs: vars{3}, Body: ops{keep(5, 3)}},
+			}},
+			pause(6, 30*time.Second), call(7, 1, 0, get(8, 3)), get(9, 7),
+		}}},
+		faults: append([]scenario.Fault{
+			lasting(20*time.Second, fault(scenario.Cut, 4, time.Second, 2, 3)),
+			fault(scenario.Drain, 4, 2*time.Second, 2, 1),
+		}, more...),
+		want: want,
+	}
+}
+
+func TestADrainWaitsForAHolderThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	killed := []scenario.Fault{fault(scenario.KillNode, 4, 10*time.Second, 3, 1)}
+	runRaces(t, map[string]raceCase{
+		"it connects again": cutOffHolder(nil, "HEALED", "n2 shuts down", "gets v3"),
+		"it dies":           cutOffHolder(killed, "n3 is declared dead", "n2 shuts down", "HEALED"),
+	})
+}

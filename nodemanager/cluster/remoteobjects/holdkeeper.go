@@ -102,5 +102,8 @@ func (hk *HoldKeeper) keeps(o *ownership.Object, except *kernel.Link) bool {
 	return false
 }
 
+// LinkOf returns the closed link of a session that still has holds, or nil.
+func (hk *HoldKeeper) LinkOf(s ownership.Session) *kernel.Link { return hk.kept[s] }
+
 // Leftovers returns the number of closed links that still have holds.
 func (hk *HoldKeeper) Leftovers() int { return len(hk.kept) }

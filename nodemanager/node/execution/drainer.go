@@ -156,9 +156,9 @@ func (dn *Drainer) neededByPeers() (needed neededValues, err error) {
 		holders, _ := o.Holders()
 		isNeeded := false
 		for _, s := range holders {
-			h := dn.Loop.Session(s)
-			if h != nil && h.Link != nil && (remote == nil || h.Link.Node != remote.Node) && !dn.copies.has(s, o.ID) {
-				isNeeded, needed.by[h.Link.Name()] = true, true
+			l := dn.holdingLink(s, o)
+			if l != nil && (remote == nil || l.Node != remote.Node) && !dn.copies.has(s, o.ID) {
+				isNeeded, needed.by[l.Name()] = true, true
 			}
 		}
 		if isNeeded {
@@ -166,6 +166,18 @@ func (dn *Drainer) neededByPeers() (needed neededValues, err error) {
 		}
 	}, nil)
 	return needed, err
+}
+
+// holdingLink returns the link over which a session holds an object, or nil. The link may have closed, because its peer
+// still needs the value when it connects again.
+func (dn *Drainer) holdingLink(s ownership.Session, o *ownership.Object) *kernel.Link {
+	if h := dn.Loop.Session(s); h != nil {
+		return h.Link
+	}
+	if l := dn.Cluster.Objects.ClosedLink(s); l != nil && (!l.Job.Ended() || o.SharedAcrossJobs) {
+		return l
+	}
+	return nil
 }
 
 // mayLeave reports whether the node can shut down. It also records the blockers, and notifies the peers of the

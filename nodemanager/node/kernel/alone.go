@@ -29,6 +29,7 @@ type noObjects struct{}
 func (noObjects) AnyRemote() bool                                    { return false }
 func (noObjects) Source(id.Object) Source                            { return Source{} }
 func (noObjects) Lender(*ownership.Object) *Link                     { return nil }
+func (noObjects) ClosedLink(ownership.Session) *Link                 { return nil }
 func (noObjects) Borrow(*Session, id.Object, bool) *ownership.Object { return nil }
 func (noObjects) Request(*ownership.Object)                          {}
 func (noObjects) ClearLoss(*ownership.Object)                        {}

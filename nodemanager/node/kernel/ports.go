@@ -40,6 +40,8 @@ type ObjectPort interface {
 	Source(oid id.Object) Source
 	// Lender returns the link over which this node keeps a hold on an object in addition to its Source, or nil.
 	Lender(o *ownership.Object) *Link
+	// ClosedLink returns the closed link of a session whose holds stay until they are renewed, or nil.
+	ClosedLink(s ownership.Session) *Link
 	// Borrow returns the object that the peer of a session has named, and creates it if this node does not know it.
 	// lent says that the object is an argument of a forwarded task, whose value the peer sends without a request.
 	Borrow(s *Session, oid id.Object, lent bool) *ownership.Object

@@ -146,6 +146,10 @@ var durableReverts = []revert{
 // speculationReverts are found by the seeds whose tasks may have extra attempts.
 var speculationReverts = []revert{
 	{
+		"a drain waits for a holder whose link has closed", "nodemanager/node/execution/drainer.go",
+		"l != nil && (!l.Job.Ended() || o.SharedAcrossJobs)", "l != nil && o == nil",
+	},
+	{
 		"a holder claims an actor again after the loss of the winner", "nodemanager/cluster/recovery/objectclaimer.go",
 		"before.GetIncarnation() != r.GetIncarnation()", "false",
 	},
