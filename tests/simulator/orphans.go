@@ -213,9 +213,11 @@ func (w *world) orphans(fail failure) {
 		return
 	}
 	reached := h.reachable(func(x *work) bool { return !h.mustStopOrphan(x) })
-	// The lineage of a large result keeps what its task would need to run again. Work comes after what it names.
+	// The lineage of a large result keeps what its task would need to run again, and so does an actor that it names.
+	// Work comes after what it names.
 	for _, x := range slices.Backward(h.works) {
-		if reached[x] && x.op.HasBody() && x.op.Stored && x.op.Retries > 0 {
+		mayRunAgain := x.op.HasBody() && x.op.Stored || x.op.Kind == scenario.Actor && x.isUnfinished()
+		if reached[x] && mayRunAgain && x.op.Retries > 0 {
 			for _, named := range slices.Concat(x.args, x.passed) {
 				reached[named] = true
 			}

@@ -57,10 +57,17 @@ func (w *world) hangs(fail failure) {
 	}
 }
 
+// servesDetachedActor reports whether a task that ran again after its driver's exit has created some work, and a
+// detached actor can reach that work.
+func servesDetachedActor(h *history, x *work) bool {
+	return x.parent.work != nil && x.parent.began > x.job.exited && len(x.parent.work.runs) > 1 &&
+		h.reachable(func(root *work) bool { return root.op.Detached })[x]
+}
+
 // survivors finds the work that should have stopped with its driver.
 func (w *world) survivors(fail failure) {
 	for _, x := range w.history.works {
-		if x.job.exited == 0 || x.outlivesDriver || x.op.Kind == scenario.Call {
+		if x.job.exited == 0 || x.outlivesDriver || x.op.Kind == scenario.Call || servesDetachedActor(w.history, x) {
 			continue
 		}
 		if in := x.liveIncarnation(); in != nil {
