@@ -15,7 +15,10 @@ import (
 // eventPort implements kernel.EventPort. It routes frames, effects and clean-up, and the order of its calls matters.
 type eventPort struct{ *Components }
 
-func (c eventPort) BeforeSubmit(m *mobulav1.Submit) func() { return c.Recovery.Replace.BeforeSubmit(m) }
+func (c eventPort) BeforeSubmit(m *mobulav1.Submit) func() {
+	c.Forwarding.Committer.BeforeSubmit(m)
+	return c.Recovery.Replace.BeforeSubmit(m)
+}
 
 func (c eventPort) PeerFrame(s *kernel.Session, f *kernel.Inbound) error {
 	err := c.peerFrame(s, f)

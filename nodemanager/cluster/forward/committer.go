@@ -90,20 +90,35 @@ func (rc *ResultCommitter) Discard(t *kernel.Task) {
 	}
 }
 
-// OnSuperseded gives up the attempt of a task that the peer of a session has forwarded.
-func (rc *ResultCommitter) OnSuperseded(s *kernel.Session, task []byte) {
+// undecided returns the attempt of a task whose results still need the consent of its owner, or nil.
+func (rc *ResultCommitter) undecided(task []byte) *kernel.Task {
 	tid, err := id.FromBytes[id.Task](task)
 	if err != nil {
-		return
+		return nil
 	}
-	o := rc.Dir.Lookup(tid.Object(0))
-	if o == nil {
-		return
+	if o := rc.Dir.Lookup(tid.Object(0)); o != nil {
+		if t, ok := o.Producer.(*kernel.Task); ok && t.MustCommit() && !t.Resultless() &&
+			(!t.Done() || rc.waiting[t] != nil) {
+			return t
+		}
 	}
-	if t, ok := o.Producer.(*kernel.Task); ok && t.From == s && t.MustCommit() && !t.Resultless() &&
-		(!t.Done() || rc.waiting[t] != nil) {
+	return nil
+}
+
+// OnSuperseded gives up the attempt of a task that the peer of a session has forwarded.
+func (rc *ResultCommitter) OnSuperseded(s *kernel.Session, task []byte) {
+	if t := rc.undecided(task); t != nil && t.From == s {
 		rc.withdraw(t, supersededError(t))
 		// This sends the errors and frees the results. Otherwise a ref in the next frame could find an error.
+		rc.Loop.FlushEvent()
+	}
+}
+
+// BeforeSubmit gives up an earlier attempt of a task that a peer submits again, if the link of that attempt has closed.
+// Nobody can accept its results, so its readers must wait for the new attempt.
+func (rc *ResultCommitter) BeforeSubmit(m *mobulav1.Submit) {
+	if t := rc.undecided(m.GetTaskId()); t != nil && t.From.Link != nil && t.From.Link.Session == nil {
+		rc.withdraw(t, ownerUnreachable(t, t.From.Link))
 		rc.Loop.FlushEvent()
 	}
 }

@@ -146,6 +146,10 @@ var durableReverts = []revert{
 // speculationReverts are found by the seeds whose tasks may have extra attempts.
 var speculationReverts = []revert{
 	{
+		"the readers of an attempt over a closed link wait for the next one", "nodemanager/cluster/port_events.go",
+		"\tc.Forwarding.Committer.BeforeSubmit(m)\n", "",
+	},
+	{
 		"a drain waits for a holder whose link has closed", "nodemanager/node/execution/drainer.go",
 		"l != nil && (!l.Job.Ended() || o.SharedAcrossJobs)", "l != nil && o == nil",
 	},
