@@ -90,7 +90,7 @@ func (w *world) silentAttempts(fail failure) {
 	for _, x := range h.works {
 		// A first attempt on a slow node may have used an extra attempt, and the other tasks may keep that node busy.
 		if x.op.Speculative == 0 || x.owner().isDown() || x.stopped != 0 || x.job.hasEnded() || len(x.runs) == 0 ||
-			w.scenario.SlowNode != 0 && x.op.Speculative == 1 {
+			w.scenario.SlowNode != 0 && x.op.Speculative == 1 || stopsWithLoser(h, x.parent) {
 			continue
 		}
 		first := x.runs[0]
