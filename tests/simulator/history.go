@@ -223,6 +223,8 @@ type incarnation struct {
 	ended   time.Duration
 	killed  bool // a kill by the program explains its end
 	gaveWay bool // a replacement explains its end
+	// dismissed says that its node has told the worker to drop it. The worker may not have read that yet.
+	dismissed bool
 	// started has the calls that have started in it, in the order of their first start.
 	started []*work
 	// applied has the calls whose effects are in the state of a durable actor, in order.

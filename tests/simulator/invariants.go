@@ -68,14 +68,21 @@ func (h *history) checkIncarnation(r *run) {
 	}
 }
 
-// isStopping reports whether the incarnation's process has got SIGKILL, so that it runs no more code.
-func (in *incarnation) isStopping() bool { return in.process.killed }
+// isStopping reports whether the incarnation runs no more code. Its process has got SIGKILL, or it is idle in a shared
+// worker that has been told to drop it.
+func (in *incarnation) isStopping() bool {
+	return in.process.killed || in.dismissed && !in.process.worker.isolated &&
+		!slices.ContainsFunc(in.process.runs, func(r *run) bool { return r.incarnation == in && r.isRunning() })
+}
 
 // checkOrder checks the first start of a call in an incarnation. A call whose result is being reconstructed or whose
 // error is retried has had its turn. A get-if-exists stands for no actor until it is answered, so its calls keep their
 // order only among themselves until then.
 func (h *history) checkOrder(r *run) {
 	x, in := r.work, r.incarnation
+	if all := in.actor.incarnations; in.dismissed && !in.isReplacement() && in != all[len(all)-1] {
+		h.report(twoIncarnations, in.actor, "%v starts after the next incarnation of its actor", r)
+	}
 	if slices.Contains(in.started, x) || slices.ContainsFunc(x.runs, func(earlier *run) bool {
 		return earlier.finished != 0 && x.op.Stored || earlier.hasRaised()
 	}) {

@@ -71,12 +71,21 @@ func (wk *worker) onFrame(kind mobulav1.FrameKind, payload []byte) {
 }
 
 // onSent enters the work that a node gives to this worker into the history. If the worker crashes, the node cannot tell
-// whether it had read those frames.
+// whether it had read those frames. It also notes the actors that the worker is told to drop.
 func (wk *worker) onSent(data []byte) {
 	for frame := range network.Frames(data) {
-		if kindOf(frame) == mobulav1.FrameKind_FRAME_KIND_EXECUTE {
+		switch kindOf(frame) {
+		case mobulav1.FrameKind_FRAME_KIND_EXECUTE:
 			x, _ := workOf(wk.process.world.history, decode[mobulav1.Execute](frame[wire.HeaderSize:]))
 			x.received = append(x.received, wk.process)
+		case mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE:
+			gone := id.Actor(decode[mobulav1.ActorGone](frame[wire.HeaderSize:]).GetActorId())
+			for _, r := range wk.process.runs {
+				if in := r.incarnation; in != nil && in.id == gone {
+					in.dismissed = true
+				}
+			}
+		default:
 		}
 	}
 }
