@@ -90,15 +90,14 @@ func (rc *ResultCommitter) Discard(t *kernel.Task) {
 	}
 }
 
-// undecided returns the attempt of a task whose results still need the consent of its owner, or nil.
-func (rc *ResultCommitter) undecided(task []byte) *kernel.Task {
+// unanswered returns the attempt of a task that has still to answer its results, or nil.
+func (rc *ResultCommitter) unanswered(task []byte) *kernel.Task {
 	tid, err := id.FromBytes[id.Task](task)
 	if err != nil {
 		return nil
 	}
 	if o := rc.Dir.Lookup(tid.Object(0)); o != nil {
-		if t, ok := o.Producer.(*kernel.Task); ok && t.MustCommit() && !t.Resultless() &&
-			(!t.Done() || rc.waiting[t] != nil) {
+		if t, ok := o.Producer.(*kernel.Task); ok && !t.Resultless() && (!t.Done() || rc.waiting[t] != nil) {
 			return t
 		}
 	}
@@ -107,7 +106,7 @@ func (rc *ResultCommitter) undecided(task []byte) *kernel.Task {
 
 // OnSuperseded gives up the attempt of a task that the peer of a session has forwarded.
 func (rc *ResultCommitter) OnSuperseded(s *kernel.Session, task []byte) {
-	if t := rc.undecided(task); t != nil && t.From == s {
+	if t := rc.unanswered(task); t != nil && t.From == s && t.MustCommit() {
 		rc.withdraw(t, supersededError(t))
 		// This sends the errors and frees the results. Otherwise a ref in the next frame could find an error.
 		rc.Loop.FlushEvent()
@@ -115,12 +114,21 @@ func (rc *ResultCommitter) OnSuperseded(s *kernel.Session, task []byte) {
 }
 
 // BeforeSubmit gives up an earlier attempt of a task that a peer submits again, if the link of that attempt has closed.
-// Nobody can accept its results, so its readers must wait for the new attempt.
+// That applies if nobody can accept its results, or if it is stopping. Its readers then wait for the new attempt.
 func (rc *ResultCommitter) BeforeSubmit(m *mobulav1.Submit) {
-	if t := rc.undecided(m.GetTaskId()); t != nil && t.From.Link != nil && t.From.Link.Session == nil {
+	t := rc.unanswered(m.GetTaskId())
+	switch {
+	case t == nil || t.From.Link == nil || t.From.Link.Session != nil:
+		return
+	case t.MustCommit():
 		rc.withdraw(t, ownerUnreachable(t, t.From.Link))
-		rc.Loop.FlushEvent()
+	case t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Stream() == nil &&
+		t.Stopped().GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST:
+		rc.withdraw(t, t.Stopped())
+	default:
+		return
 	}
+	rc.Loop.FlushEvent()
 }
 
 // withdraw answers the results of an attempt with an error at once, and then cancels the attempt. Its worker may need
