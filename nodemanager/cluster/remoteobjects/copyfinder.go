@@ -116,6 +116,12 @@ func (p *askedPeers) noteLinks(links []*kernel.Link) {
 	}
 }
 
+// noteAttempt records that a peer was asked, and which other peers it has named.
+func (p *askedPeers) noteAttempt(peer peerref.Ref, named []peerref.Ref, answered bool) {
+	p.attempts[peer]++
+	p.named, p.heard[peer] = append(p.named, named...), answered
+}
+
 // run searches for the values that one event has lost. While a closed link still holds some of them, it waits for the
 // nodes that renew their holds.
 func (cf *CopyFinder) run() {
@@ -144,9 +150,10 @@ func (cf *CopyFinder) run() {
 			retry.Wait(cf.Ctx)
 		}
 		for _, peer := range next {
-			if asked.attempts[peer]++; len(lost) > 0 {
-				left, more, answered := cf.ask(peer, lost)
-				lost, asked.named, asked.heard[peer] = left, append(asked.named, more...), answered
+			if len(lost) > 0 {
+				left, named, answered := cf.ask(peer, lost)
+				asked.noteAttempt(peer, named, answered)
+				lost = left
 			}
 		}
 	}
