@@ -125,7 +125,7 @@ func (w *world) garbage(fail failure) {
 func mayBeNeeded(h *history) map[*work]bool {
 	next := filter(h.works, func(x *work) bool {
 		return x.op.Kind == scenario.Actor && x.op.Detached &&
-			(x.stopped == 0 || x.liveIncarnation() != nil || x.mayHaveMissedDeletion()) ||
+			(x.stopped == 0 || x.liveIncarnation() != nil || x.mayHaveMissedDeletion() || hasUncommittedExit(h, x)) ||
 			x.op.Kind != scenario.Actor && x.isUnfinished() && !x.job.hasEnded() ||
 			slices.ContainsFunc(x.runs, (*run).isRunning)
 	})

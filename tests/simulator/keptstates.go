@@ -44,6 +44,11 @@ func (x *work) mayHaveMissedDeletion() bool {
 	return x.life.committed != 0 && x.life.deleted == 0 && (x.stoppedOn == nil || x.stoppedOn.isDown())
 }
 
+// hasUncommittedExit reports whether a fault may have undone the exit of a durable actor before its first commit.
+func hasUncommittedExit(h *history, x *work) bool {
+	return x.op.Durable && x.stopped != 0 && x.stoppedOn == nil && x.life.committed == 0 && h.firstFault != 0
+}
+
 // deletedStates finds the states that still exist after a kill without a restart, or after an exit without faults.
 func (w *world) deletedStates(fail failure) {
 	for _, x := range w.history.works {

@@ -18,9 +18,20 @@ func (x *work) affinity() *machine {
 // checkPlacement checks that work starts on the node that it asks for. A soft affinity gives way to a busy node.
 func checkPlacement(h *history, r *run) {
 	x, n := r.code, r.process.node
-	if m := x.affinity(); m != nil && m != n.machine && (x.op.Hard || !x.op.CPU && !mayMissAffinity(h, x)) {
+	if m := x.affinity(); m != nil && m != n.machine &&
+		(x.op.Hard || !x.op.CPU && !mayMissAffinity(h, x) && !waitedForOtherWorkers(h, r)) {
 		h.report(wrongNode, x, "%v starts, although it asks for %v", r, m.number)
 	}
+}
+
+// waitedForOtherWorkers reports whether work that asks for its own node has needed a process there, while earlier work
+// of that node still waited for its start.
+func waitedForOtherWorkers(h *history, r *run) bool {
+	x := r.code
+	return x.op.Isolated && x.affinity() == x.owner().machine && slices.ContainsFunc(h.works, func(y *work) bool {
+		return y.at < x.at && y.owner() == x.owner() && (y.op.Kind == scenario.Task || y.op.Kind == scenario.Actor) &&
+			len(h.hops(y)) == 0 && (len(y.runs) == 0 || y.runs[0].began > x.at)
+	})
 }
 
 // mayMissAffinity reports whether the node that some work asks for may have been absent, draining, out of reach or
