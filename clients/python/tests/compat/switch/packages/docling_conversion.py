@@ -47,5 +47,5 @@ ray.init(num_cpus=2, namespace="docling")
 markdown = asyncio.run(convert(b"<html><body><h1>Rays</h1><p>They swim.</p></body></html>"))
 assert markdown.split("\n\n") == ["# Rays", "They swim."], markdown
 redis.terminate()
-redis.wait()  # Its last lines must not split the next one.
+redis.wait()  # Otherwise Redis may print into the middle of the next line.
 print("OK")
