@@ -99,7 +99,7 @@ func (ra *RemoteActors) SendDeathNotices() {
 	for _, d := range ra.notices {
 		if s := d.actor.Creation.From.Link.Session; s != nil && !ra.Loop.Closing() {
 			if d.actor.Detached() || d.actor.Name != "" {
-				ra.barrier.Hold(s) // The owner does not record this death, even if this node is lost.
+				ra.barrier.Hold(s) // The owner repeats the record of this death, but it may be lost too.
 			}
 			ra.answers.SendInOrder(s, mobulav1.FrameKind_FRAME_KIND_ACTOR_GONE,
 				&mobulav1.ActorGone{ActorId: d.actor.ID[:], Incarnation: d.actor.Incarnation(), Death: d.death})

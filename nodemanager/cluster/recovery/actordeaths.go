@@ -88,7 +88,7 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 		a.LeaveDeathToPeer()
 	}
 	if a.DeathRecordedByPeer {
-		ad.repeatRequestedEnd(a, death)
+		ad.repeatDeath(a, death)
 		return true
 	}
 	if ad.actors.IsRestorable(a) && (!ad.Loop.Closing() || a.Killed) {
@@ -110,16 +110,18 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 	return true
 }
 
-// repeatRequestedEnd records the kill or the exit of a restartable actor that this node owns, although its host does
-// that too. If the host is lost first, the record would wait for ever for this node to restart the actor, and would
-// keep its name and its state.
-func (ad *ActorDeaths) repeatRequestedEnd(a *kernel.Actor, death *mobulav1.ErrorValue) {
+// repeatDeath records the death of a named or detached actor that this node owns, although its host does that too. If
+// the host is lost first, the control plane gives the record back to this node, unless the actor was recorded as alive
+// and has no restarts. The record would then wait for ever, and would keep the actor's name and its state.
+func (ad *ActorDeaths) repeatDeath(a *kernel.Actor, death *mobulav1.ErrorValue) {
 	switch {
-	case !a.IsAway() || !a.Movable() || a.Name == "" && !a.Detached():
+	case !a.IsAway() || a.Name == "" && !a.Detached():
 	case a.Killed:
 		ad.kills.Record(a.ID, forward.KilledByProgram)
 	case death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_EXITED:
 		a.NoteEndRequested()
+		ad.actors.RecordDeath(a, death, true)
+	case !a.MayRunElsewhere():
 		ad.actors.RecordDeath(a, death, true)
 	}
 }
