@@ -6,8 +6,10 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/wire"
 	"github.com/mobula-dev/mobula/tests/simulator/network"
+	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
 
 // connection connects two nodes. The first node has dialed. It enters its channels into the history as links.
@@ -33,6 +35,9 @@ func (c *connection) onWrite(h *history, end int, data []byte) {
 			}
 			h.links = append(h.links, c.channels[f.Channel()])
 		}
+		if f.Channel() != 0 && f.Kind() == mobulav1.FrameKind_FRAME_KIND_RELEASE {
+			noteRelease(h, c.nodes[end], frame[wire.HeaderSize:])
+		}
 		switch l := c.channels[f.Channel()]; {
 		case l == nil:
 		case f.Kind() == mobulav1.FrameKind_FRAME_KIND_CHANNEL_CLOSE:
@@ -41,6 +46,19 @@ func (c *connection) onWrite(h *history, end int, data []byte) {
 			l.sent[0] = append(l.sent[0], frame...)
 		default:
 			l.sent[1] = append(l.sent[1], frame...)
+		}
+	}
+}
+
+// noteRelease notes the actors whose handles their owner releases in a frame.
+func noteRelease(h *history, sender *node, payload []byte) {
+	var m mobulav1.Release
+	must(m.UnmarshalVT(payload))
+	ids, err := id.Objects(m.GetObjectIds())
+	must(err)
+	for oid := range ids {
+		if x := h.byID[oid.Task()]; x != nil && x.op.Kind == scenario.Actor && x.owner() == sender {
+			x.released = cmp.Or(x.released, h.clock.Now())
 		}
 	}
 }

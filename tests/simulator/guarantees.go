@@ -270,10 +270,13 @@ func (x *work) lacksRecord() bool {
 	return slices.ContainsFunc(slices.Concat(x.args, x.passed), func(y *work) bool { return preventsRecord(y, x) })
 }
 
-// endsBefore reports whether some work has had a value before the last run of a task ended, or else before the
-// task's owner was lost.
+// endsBefore reports whether some work has had a value before the last run of a task ended, and before the task's
+// owner was lost.
 func endsBefore(named, task *work) bool {
-	ended := cmp.Or(task.runs[len(task.runs)-1].finished, task.owner().lost)
+	ended, lost := task.runs[len(task.runs)-1].finished, task.owner().lost
+	if ended == 0 || lost != 0 && lost < ended {
+		ended = lost
+	}
 	return slices.ContainsFunc(named.runs, func(r *run) bool {
 		return r.finished != 0 && (ended == 0 || r.finished < ended)
 	})

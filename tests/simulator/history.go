@@ -112,6 +112,7 @@ type work struct {
 	stopped      time.Duration // when the program cancelled it, removed it or killed it for good
 	stoppedOn    *node         // where that cancellation or kill was requested
 	dropped      time.Duration // when a script last dropped its ref
+	released     time.Duration // when the owner of an actor first released the handle at another node
 	kills        int           // the kills that allow a restart
 	incarnations []*incarnation
 	checkpoints  []*work

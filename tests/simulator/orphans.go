@@ -3,6 +3,7 @@ package simulator
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/mobula-dev/mobula/tests/simulator/scenario"
 )
@@ -63,6 +64,14 @@ func (r *run) subject() *work {
 		return r.incarnation.actor
 	}
 	return r.work
+}
+
+// creatorEnded returns when the incarnation or the process of a run has ended, or zero.
+func (r *run) creatorEnded() time.Duration {
+	if r.incarnation != nil {
+		return r.incarnation.ended
+	}
+	return r.process.exited
 }
 
 // reachable returns the work that the drivers may lead to, and the unfinished work that passes a test.
@@ -197,6 +206,9 @@ func (h *history) mustStopOrphan(x *work) bool {
 	}
 	if n := r.process.node; n.isDown() {
 		return x.op.Kind == scenario.Actor && n.isLost() && !n.draining
+	}
+	if x.released != 0 && x.released < r.creatorEnded() {
+		return false // The creator's node had left the actor to its host, and had forgotten it.
 	}
 	if in := r.incarnation; in != nil {
 		return in.ended != 0 && (r.process.end == crashed && in.ended == r.process.exited || in.killed ||
