@@ -27,7 +27,6 @@ func (c eventPort) PeerFrame(s *kernel.Session, f *kernel.Inbound) error {
 }
 
 func (c eventPort) LinkClosing(s *kernel.Session) {
-	c.Execution.PeerCopies.SessionGone(s)
 	c.Remote.Keeper.LinkEnded(s, c.Forwarding.Spillback.LentTo(s.Link))
 }
 

@@ -198,7 +198,8 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 	}
 	if x.op.Stored && slices.ContainsFunc(h.works, func(a *work) bool {
 		return a.op.Detached && slices.Contains(a.passed, x) && a.owner().isLost() &&
-			(x.kept[reader] > a.owner().lost || reader == owner && x.job.hasEnded())
+			(x.kept[reader] > a.owner().lost || reader == owner && x.job.hasEnded()) &&
+			(owner.isDown() || mayRestartLate(h, a))
 	}) {
 		return "it is a large value in the arguments of a detached actor, whose owner was lost"
 	}
@@ -230,6 +231,12 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 		return when(x.op.Kind != scenario.Task || x.op.Items > 0 || h.lostAttempts(x)+replays >= x.op.Retries,
 			"its owner was lost, and it cannot be replayed")
 	}
+}
+
+// mayRestartLate reports whether anything but the loss of its owner may have delayed the restart of a detached actor.
+func mayRestartLate(h *history, x *work) bool {
+	return len(h.partitions)+len(h.disturbances) > 0 || count(h.nodes, (*node).isDown) > 1 ||
+		mayLackEnvironment(h, x, 0)
 }
 
 // firstShared returns when a node that is still up has first got the ref of some work, or else when its owner was lost.

@@ -169,5 +169,18 @@ func TestADrainWaitsForAHolderThatIsCutOff(t *testing.T) {
 	runRaces(t, map[string]raceCase{
 		"it connects again": cutOffHolder(nil, "HEALED", "n2 shuts down", "gets v3"),
 		"it dies":           cutOffHolder(killed, "n3 is declared dead", "n2 shuts down", "HEALED"),
+		"it is drained too": cutOffHolder([]scenario.Fault{fault(scenario.Drain, 4, 2*time.Second, 3, 1)},
+			"HEALED", "n2 shuts down", "gets v3"),
 	})
+}
+
+func TestADrainDoesNotWaitForACutOffHolderThatNeedsNothing(t *testing.T) {
+	t.Parallel()
+	// A task keeps node 2 busy until the cut has closed the link.
+	copied := cutOffHolder(nil, "n2 shuts down", "HEALED", "gets v3")
+	copied.jobs[0].Script[1].Body = append(copied.jobs[0].Script[1].Body, pause(10, 14*time.Second))
+	copied.faults[0].Delay = 5 * time.Second
+	ended := cutOffHolder(nil, "job1@n1 exits", "n2 shuts down", "HEALED")
+	ended.jobs[0].Script = append(ended.jobs[0].Script[:2], pause(6, 10*time.Second))
+	runRaces(t, map[string]raceCase{"it has reported its copy": copied, "its job has ended": ended})
 }

@@ -62,3 +62,17 @@ func TestARestorableActorThatIsLostWithItsOwnerRestartsInItsJob(t *testing.T) {
 			fault(scenario.PowerOff, 8, 0, 2, 1)),
 	})
 }
+
+func TestALargeArgumentThatOnlyARestorableActorHoldsSurvivesItsRestart(t *testing.T) {
+	t.Parallel()
+	cases := make(map[string]raceCase)
+	for _, loss := range []scenario.FaultKind{scenario.KillNode, scenario.PowerOff, scenario.Drain} {
+		for driver, exits := range map[string]bool{"the driver runs": false, "the driver has exited": true} {
+			c := lostWithItsOwner(exits, ops{{ID: 20, Kind: scenario.Put, Stored: true}}, nil)
+			c.jobs[0].Script = slices.Insert(c.jobs[0].Script, 3, op{ID: 23, Kind: scenario.Drop, Target: 20})
+			c.faults[0].Kind, c.commitDelay = loss, 100*time.Millisecond
+			cases[string(loss)+"/"+driver] = c
+		}
+	}
+	runRaces(t, cases)
+}

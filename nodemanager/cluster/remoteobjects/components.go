@@ -44,7 +44,7 @@ func New(
 	c.Table.returner = &resultReturner{Shared: k.Shared, answers: o.Answers, remote: c.Table}
 	c.Keeper = &HoldKeeper{
 		Shared: k.Shared, objects: o.Table, templates: x.Templates, peers: p.Links, settler: p.Settler,
-		kept: make(map[ownership.Session]*kernel.Link),
+		copies: x.PeerCopies, arguments: argumentKeeper{k.Shared}, kept: make(map[ownership.Session]*kernel.Link),
 	}
 	c.Copies = &CopyFinder{
 		Shared: k.Shared, objects: o.Table, peers: p.Links, locations: c.Locations, remote: c.Table, keeper: c.Keeper,

@@ -24,8 +24,10 @@ type HoldKeeper struct {
 	*kernel.Shared
 	objects   *objects.Table
 	templates *execution.TemplateTable
+	copies    *execution.PeerCopies
 	peers     *peers.Links
 	settler   *peers.DeathSettler
+	arguments argumentKeeper
 
 	kept map[ownership.Session]*kernel.Link // the closed links that still have holds
 }
@@ -55,7 +57,7 @@ func (hk *HoldKeeper) LinkEnded(s *kernel.Session, lent []*ownership.Object) {
 	}
 	hk.kept[s.ID] = l
 	hk.Loop.GoBackground(func() {
-		hk.await(l)
+		hk.await(s)
 		hk.Loop.Locked(func() {
 			if !hk.Loop.Closing() {
 				hk.drop(s)
@@ -74,16 +76,18 @@ func isUseless(o *ownership.Object, s *kernel.Session) bool {
 
 func (hk *HoldKeeper) drop(s *kernel.Session) {
 	delete(hk.kept, s.ID)
+	hk.copies.SessionGone(s)
 	hk.Dir.SessionGone(s.ID)
 }
 
 // await returns when the holds of a closed link are no longer needed, or when the node closes. If the peer is alive and
 // cannot be reached, they stay for as long as that lasts.
-func (hk *HoldKeeper) await(l *kernel.Link) {
-	peer := l.Ref()
+func (hk *HoldKeeper) await(s *kernel.Session) {
+	l, peer := s.Link, s.Link.Ref()
 	hk.settler.Repeat(backoff.New(kernel.RecordRetry, kernel.RecordRetryMax), func(change context.Context) bool {
 		if hk.peers.HasDied(peer) {
 			hk.settler.Await(l)
+			hk.arguments.keep(s)
 			return true
 		}
 		_, r, _ := hk.peers.AskNode(change, peer, &mobulav1.Query{Kind: &mobulav1.Query_LinkClosed{LinkClosed: l.ID}})

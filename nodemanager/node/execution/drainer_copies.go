@@ -47,7 +47,7 @@ func (pc *PeerCopies) OnReleased(s *kernel.Session, encoded []byte) {
 	}
 }
 
-// SessionGone forgets the copies of a peer whose link has closed.
+// SessionGone forgets the copies of a closed link whose holds are dropped.
 func (pc *PeerCopies) SessionGone(s *kernel.Session) { delete(pc.bySession, s.ID) }
 
 func (pc *PeerCopies) has(s ownership.Session, oid id.Object) bool { return pc.bySession[s][oid] }

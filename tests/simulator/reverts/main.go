@@ -37,7 +37,15 @@ var reverts = []revert{
 	},
 	{
 		"the holds of a closed link stay until they are renewed", "nodemanager/cluster/remoteobjects/holdkeeper.go",
-		"\t\thk.await(l)\n", "",
+		"\t\thk.await(s)\n", "",
+	},
+	{
+		"the arguments of a lost detached actor stay for its restart", "nodemanager/cluster/remoteobjects/holdkeeper.go",
+		"\t\t\thk.arguments.keep(s)\n", "",
+	},
+	{
+		"an owner repeats the record of a death on another node", "nodemanager/cluster/recovery/actordeaths.go",
+		"case !a.IsAway() || a.Name == \"\" && !a.Detached():", "case true:",
 	},
 	{
 		"an actor restarts only after its host is declared dead",
