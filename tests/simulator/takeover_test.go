@@ -244,3 +244,27 @@ func TestAValueWithoutARecordSurvivesOnANodeThatHoldsItThroughTheReader(t *testi
 		want:   []string{"n2 is declared dead", "job1@n1 gets v3"},
 	}})
 }
+
+// The last call of the owner, node 2, passes the handle to an actor on that node. The call's result and the handle
+// may arrive together, so the owner gives the actor up and holds it again at once.
+func TestAnActorRestartsAfterItsOwnerHasReleasedItAndGotItBack(t *testing.T) {
+	t.Parallel()
+	passes := call(7, 1, 0, keep(8, 3))
+	passes.Refs = vars{3}
+	onOwner := op{ID: 5, Kind: scenario.Task, On: 2, Refs: vars{1, 3}, Body: ops{passes}, Retries: 3, Isolated: true}
+	// An earlier task of the same kind lets node 3 send this one without a round trip.
+	first := call(4, 3, 0, with(onOwner, func(o *op) { o.ID, o.Refs, o.Body = 9, nil, nil }))
+	last := with(call(6, 3, 0, onOwner), func(o *op) { o.Refs = vars{1, 3} })
+	runRaces(t, map[string]raceCase{"its host is lost": {
+		jobs: []scenario.Job{{Node: 1, Script: ops{
+			isolated(1, 2),
+			{ID: 2, Kind: scenario.Task, On: 2, Hard: true, Refs: vars{1}, Body: ops{
+				with(isolated(3, 3), restarts), first, pause(10, time.Second/2), last,
+			}},
+			pause(11, 4*time.Second), call(12, 1, 0, call(13, 3, 0), get(14, 13)), get(16, 12),
+		}}},
+		faults:    []scenario.Fault{fault(scenario.KillNode, 8, 2*time.Second, 3, 1)},
+		want:      []string{"n3 is declared dead", "gets v13"},
+		schedules: 30,
+	}})
+}

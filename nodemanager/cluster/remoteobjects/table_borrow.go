@@ -42,6 +42,11 @@ func (rt *Table) borrow(s *kernel.Session, oid id.Object, lent bool) *ownership.
 	x := rt.byID[oid]
 	if x != nil && !x.Object.Live() { // The effect of the freed object will not find the record.
 		rt.losses.BecameLocal(x.Object)
+		// This node gives the actor up. Its host records the handle for a takeover only after a release or a new hold.
+		if IsHandleOfLocal(x.Object) {
+			rt.Release(oid)
+			x = nil
+		}
 	}
 	// Otherwise the object was just freed and the peer does not know yet, so the hold is reused.
 	if x == nil || !x.Held {
