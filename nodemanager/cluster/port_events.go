@@ -102,6 +102,7 @@ func (c eventPort) ExecutorEffect(l *kernel.Link, e lifecycle.Effect) (handled b
 		c.Forwarding.Spillback.ForwardProgress(l, kernel.TaskBehind(e.Task), e.Count)
 	case lifecycle.ActorStarted: // The peer records where the actor runs.
 		c.Recovery.Restorable.Persist(kernel.ActorOf(e.Actor))
+		c.Execution.Orphans.OnStartedOnPeer(kernel.ActorOf(e.Actor))
 	case lifecycle.RestartRemotely:
 		c.Loop.Send(l.Session, mobulav1.FrameKind_FRAME_KIND_KILL_ACTOR,
 			&mobulav1.KillActor{ActorId: kernel.ActorOf(e.Actor).ID[:]})

@@ -210,6 +210,14 @@ func (op *OrphanTable) tellHost(t *kernel.Task) {
 	}
 }
 
+// OnStartedOnPeer tells the host of an actor that was marked before its constructor was sent. The next sweep may be too
+// late for that, because this node forgets the actor when it drops the handle.
+func (op *OrphanTable) OnStartedOnPeer(a *kernel.Actor) {
+	if a.Creation != nil && a.Creation.Mark() != nil {
+		op.tellHost(a.Creation)
+	}
+}
+
 // sendMark sends a query that gets no reply.
 func (op *OrphanTable) sendMark(l *kernel.Link, t *kernel.Task) {
 	mark := &mobulav1.PeerRequest{Kind: &mobulav1.PeerRequest_MarkOrphan{MarkOrphan: t.IDBytes()}}

@@ -48,6 +48,14 @@ var reverts = []revert{
 		"case !a.IsAway() || a.Name == \"\" && !a.Detached():", "case true:",
 	},
 	{
+		"an owner releases a handle that comes back at once", "nodemanager/cluster/remoteobjects/table_borrow.go",
+		"if IsHandleOfLocal(x.Object) {", "if false {",
+	},
+	{
+		"a host learns at the start that its actor is an orphan", "nodemanager/cluster/port_events.go",
+		"\t\tc.Execution.Orphans.OnStartedOnPeer(kernel.ActorOf(e.Actor))\n", "",
+	},
+	{
 		"an actor restarts only after its host is declared dead",
 		"nodemanager/cluster/recovery/hostfinder.go",
 		"if !x.absent && !hf.peers.HasDied(x.host) {", "if x.absent = true; false {",
