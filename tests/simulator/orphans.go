@@ -2,6 +2,7 @@ package simulator
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -252,10 +253,31 @@ func (w *world) orphans(fail failure) {
 		}
 	}
 	for _, x := range h.works {
+		if !reached[x] {
+			maps.Copy(reached, keptThroughRemoteValue(h, x))
+		}
+	}
+	for _, x := range h.works {
 		if len(x.runs) > 0 && x.op.Kind != scenario.Call && x.isUnfinished() && h.mustStopOrphan(x) && !reached[x] {
 			fail(orphanRuns, x, "%v still runs", x.runs[len(x.runs)-1])
 		}
 	}
+}
+
+// keptThroughRemoteValue returns what a running actor leads to, if that includes a value of another node that contains
+// the actor's handle. The search for orphans does not find that value, so it cannot explain the hold.
+func keptThroughRemoteValue(h *history, x *work) map[*work]bool {
+	in := x.liveIncarnation()
+	if in == nil {
+		return nil
+	}
+	kept := h.reachable(func(root *work) bool { return root == x })
+	for value := range kept {
+		if value.owner() != in.process.node && slices.Contains(value.contains, x) {
+			return kept
+		}
+	}
+	return nil
 }
 
 // checkCancellation checks that a node may stop a task that runs. Only the faults between the nodes that have handled

@@ -90,6 +90,15 @@ func checkRepetition(h *history, n *node, batch *mobulav1.Batch) {
 	}
 }
 
+// drainLimit returns how long a drain may take once the cluster is at rest. It may wait for a value that two other
+// nodes can exchange only through the draining node.
+func drainLimit(h *history) time.Duration {
+	if isCut(h) {
+		return stallDuringCut
+	}
+	return drainTime
+}
+
 // drains finds the draining nodes that have no reason to stay.
 func (w *world) drains(fail failure) {
 	h := w.history

@@ -152,7 +152,7 @@ func (w *world) play() {
 	w.checkAtRest(environmentTime, w.restartedActors)
 	w.checkRest()
 
-	w.checkAtRest(drainTime, w.drains)
+	w.checkAtRest(drainLimit(w.history), w.drains)
 	w.history.event("the cluster is at rest")
 	w.settled = true
 	for _, p := range w.history.processes {

@@ -87,13 +87,14 @@ func decodeContents(encoded []byte) contents {
 // pack returns the encoded value of some work, with those of the named variables that are bound.
 func (s *script) pack(x *work, item uint32, names []scenario.Var, stored bool) []byte {
 	c, v := contents{origin: x.number, item: item}, &mobulav1.Value{Format: mobulav1.ValueFormat_VALUE_FORMAT_MSGPACK}
+	var contains []*work
 	for _, name := range names {
 		if r := s.lookUp(name); r != nil && !r.pickled {
 			c.inside = append(c.inside, entry{name, r.work.number, r.held})
 			if oid := r.object(); r.held {
 				v.Refs = append(v.Refs, oid[:]...)
 				if x == s.work || x.op.Kind == scenario.Put {
-					x.contains = append(x.contains, r.work)
+					contains = append(contains, r.work)
 				} else {
 					x.passed = append(x.passed, r.work)
 				}
@@ -111,6 +112,7 @@ func (s *script) pack(x *work, item uint32, names []scenario.Var, stored bool) [
 	if v.Meta = c.encode(); stored {
 		v.Meta, v.Block = nil, s.process.store(v.GetMeta())
 	}
+	x.contains = append(x.contains, contains...) // A script that dies while it waits for the store leaves no value.
 	return encode(v)
 }
 
