@@ -207,7 +207,7 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 	if !owner.isLost() && !isLostAfterDrain || h.hasCopy(x) {
 		return ""
 	}
-	isSmallResult := !x.op.Stored && x.op.Items == 0 &&
+	isSmallResult := !x.op.Stored && x.op.Items == 0 && !isReplayedAsInput(h, x) &&
 		slices.ContainsFunc(x.runs, func(r *run) bool {
 			return r.finished != 0 && h.isCommitted(r.process.node, r.finished) && h.isCommitted(owner, r.finished)
 		})
@@ -231,6 +231,16 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 		return when(x.op.Kind != scenario.Task || x.op.Items > 0 || h.lostAttempts(x)+replays >= x.op.Retries,
 			"its owner was lost, and it cannot be replayed")
 	}
+}
+
+// isReplayedAsInput reports whether a new owner has run a task again because the record of another task names it. The
+// first owner keeps the spec of such an input in its record, even after the input has got a small value.
+func isReplayedAsInput(h *history, x *work) bool {
+	return x.op.Kind == scenario.Task && len(x.runs) > 1 && x.runs[len(x.runs)-1].began > x.owner().lost &&
+		slices.ContainsFunc(h.works, func(y *work) bool {
+			return y.owner() == x.owner() && y.op.Retries > 0 && y.at < x.runs[0].finished &&
+				slices.Contains(slices.Concat(y.args, y.passed), x)
+		})
 }
 
 // mayRestartLate reports whether anything but the loss of its owner may have delayed the restart of a detached actor.
