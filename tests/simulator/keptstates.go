@@ -44,9 +44,13 @@ func (x *work) mayHaveMissedDeletion() bool {
 	return x.life.committed != 0 && x.life.deleted == 0 && (x.stoppedOn == nil || x.stoppedOn.isDown())
 }
 
-// hasUncommittedExit reports whether a fault may have undone the exit of a durable actor before its first commit.
+// hasUncommittedExit reports whether a durable actor has exited before its first commit, and a fault may have kept its
+// node from recording that.
 func hasUncommittedExit(h *history, x *work) bool {
-	return x.op.Durable && x.stopped != 0 && x.stoppedOn == nil && x.life.committed == 0 && h.firstFault != 0
+	return x.op.Durable && x.stopped != 0 && x.stoppedOn == nil && x.life.committed == 0 &&
+		slices.ContainsFunc(x.received, func(p *process) bool {
+			return p.end == crashed || p.node.isDown() || committedBy(h, p.node, x.stopped) > x.stopped+commitTime
+		})
 }
 
 // deletedStates finds the states that still exist after a kill without a restart, or after an exit without faults.

@@ -25,12 +25,13 @@ func checkPlacement(h *history, r *run) {
 }
 
 // waitedForOtherWorkers reports whether work that asks for its own node has needed a process there, while earlier work
-// of that node still waited for its start.
+// of that node had its arguments and still waited for its start.
 func waitedForOtherWorkers(h *history, r *run) bool {
 	x := r.code
 	return x.op.Isolated && x.affinity() == x.owner().machine && slices.ContainsFunc(h.works, func(y *work) bool {
 		return y.at < x.at && y.owner() == x.owner() && (y.op.Kind == scenario.Task || y.op.Kind == scenario.Actor) &&
-			len(h.hops(y)) == 0 && (len(y.runs) == 0 || y.runs[0].began > x.at)
+			len(h.hops(y)) == 0 && (len(y.runs) == 0 || y.runs[0].began > x.at) &&
+			!slices.ContainsFunc(y.args, func(arg *work) bool { return arg.op.HasBody() && isUnfinished(h, arg) })
 	})
 }
 
