@@ -108,7 +108,7 @@ func (hr *HoldRenewer) AskOwnerInstead(l *kernel.Link, t *kernel.Task, o *owners
 	cause := errorvalue.Decode(failure)
 	interrupted := t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED || t.MustCommit() ||
 		t.Stopped() != nil && cause.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST
-	if !interrupted || !hr.mayOutlast(o) || x == nil && lent.Link == nil && !hr.outlivesCaller(l, t, o) {
+	if !interrupted || !hr.mayOutlast(o) || x == nil && lent.Link == nil && !hr.outlivesOwner(l, t, o) {
 		return false
 	}
 	b := remoteobjects.NewBorrowed(t.Template.Job, true)
@@ -127,10 +127,10 @@ func (hr *HoldRenewer) AskOwnerInstead(l *kernel.Link, t *kernel.Task, o *owners
 	return true
 }
 
-// outlivesCaller reports whether this node has kept the result of a call after the death of the caller's node. Such a
-// result has no lasting hold any more.
-func (hr *HoldRenewer) outlivesCaller(l *kernel.Link, t *kernel.Task, o *ownership.Object) bool {
-	return t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD && hr.peers.HasDied(l.Ref()) &&
+// outlivesOwner reports whether this node needs the result of a task or a call after the death of the node that has
+// sent it. Such a result has no lasting hold. It was kept, or a task that this node has taken over has it as an input.
+func (hr *HoldRenewer) outlivesOwner(l *kernel.Link, t *kernel.Task, o *ownership.Object) bool {
+	return t.Template.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && hr.peers.HasDied(l.Ref()) &&
 		!kernel.HeldOnlyBy(t.From, o)
 }
 

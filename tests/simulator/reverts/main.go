@@ -56,6 +56,10 @@ var reverts = []revert{
 		"\t\tc.Execution.Orphans.OnStartedOnPeer(kernel.ActorOf(e.Actor))\n", "",
 	},
 	{
+		"a replayed task waits for the new owner of its input", "nodemanager/cluster/recovery/holdrenewer_causes.go",
+		"Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR &&", "Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD &&",
+	},
+	{
 		"an actor restarts only after its host is declared dead",
 		"nodemanager/cluster/recovery/hostfinder.go",
 		"if !x.absent && !hf.peers.HasDied(x.host) {", "if x.absent = true; false {",
