@@ -108,7 +108,7 @@ func (hr *HoldRenewer) AskOwnerInstead(l *kernel.Link, t *kernel.Task, o *owners
 	cause := errorvalue.Decode(failure)
 	interrupted := t.Returned() != mobulav1.CallReturn_CALL_RETURN_UNSPECIFIED || t.MustCommit() ||
 		t.Stopped() != nil && cause.GetKind() == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST
-	if !interrupted || !hr.mayOutlast(o) || x == nil && lent.Link == nil && !hr.outlivesOwner(l, t, o) {
+	if !interrupted || !hr.mayOutlast(o) || x == nil && lent.Link == nil && !hasReaders(t, o) {
 		return false
 	}
 	b := remoteobjects.NewBorrowed(t.Template.Job, true)
@@ -127,11 +127,12 @@ func (hr *HoldRenewer) AskOwnerInstead(l *kernel.Link, t *kernel.Task, o *owners
 	return true
 }
 
-// outlivesOwner reports whether this node needs the result of a task or a call after the death of the node that has
-// sent it. Such a result has no lasting hold. It was kept, or a task that this node has taken over has it as an input.
-func (hr *HoldRenewer) outlivesOwner(l *kernel.Link, t *kernel.Task, o *ownership.Object) bool {
-	return t.Template.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR && hr.peers.HasDied(l.Ref()) &&
-		!kernel.HeldOnlyBy(t.From, o)
+// hasReaders reports whether anything but the task and its submitter holds the result of a task or a call. Such a
+// result has no lasting hold if the submitter has died, or if a peer has lent it as the argument of another task.
+func hasReaders(t *kernel.Task, o *ownership.Object) bool {
+	sessions, internal := o.Holders()
+	return t.Template.Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR &&
+		(internal > 1 || slices.ContainsFunc(sessions, func(s ownership.Session) bool { return s != t.From.ID }))
 }
 
 // onPeerDraining handles the lasting holds at a draining peer on the values that this node has a copy of. The peer

@@ -56,7 +56,8 @@ var reverts = []revert{
 		"\t\tc.Execution.Orphans.OnStartedOnPeer(kernel.ActorOf(e.Actor))\n", "",
 	},
 	{
-		"a replayed task waits for the new owner of its input", "nodemanager/cluster/recovery/holdrenewer_causes.go",
+		"a task waits for the owner of an input that has failed here",
+		"nodemanager/cluster/recovery/holdrenewer_causes.go",
 		"Kind != mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR &&", "Kind == mobulav1.TemplateKind_TEMPLATE_KIND_METHOD &&",
 	},
 	{
