@@ -40,8 +40,10 @@ var reverts = []revert{
 		"\t\thk.await(s)\n", "",
 	},
 	{
-		"the arguments of a lost detached actor stay for its restart", "nodemanager/cluster/remoteobjects/holdkeeper.go",
-		"\t\t\thk.arguments.keep(s)\n", "",
+		"the arguments of a lost detached actor stay for its restart",
+		"nodemanager/cluster/remoteobjects/holdkeeper.go",
+		"\t\t\thk.arguments.keep(s)\n",
+		"",
 	},
 	{
 		"an owner repeats the record of a death on another node", "nodemanager/cluster/recovery/actordeaths.go",
