@@ -95,7 +95,7 @@ type Limits struct {
 	Lost      time.Duration // see lostGrace
 	Barrier   time.Duration // see barrierTimeout
 	Transfer  time.Duration // see TransferTimeout
-	Settle    time.Duration // how long the holds of a dead node stay at most: two leases
+	Settle    time.Duration // how long each wait before the release of a dead node's holds may last: two leases
 	Reserve   time.Duration // see reserveTimeout
 	Spread    time.Duration // see spreadWait
 	Peer      time.Duration // see stateapi.PeerTimeout
