@@ -23,7 +23,7 @@ func unrecordedDeath(change func(*op), script ops, faults ...scenario.Fault) rac
 	}
 }
 
-func TestANameIsFreedIfItsHostIsLostBeforeItHasRecordedTheDeath(t *testing.T) {
+func TestAnActorIsRecordedAsDeadIfItsHostIsLostBeforeItHasRecordedTheDeath(t *testing.T) {
 	t.Parallel()
 	calls := func(body ...op) ops { return ops{call(3, 1, 0, body...), get(4, 3)} }
 	kill := op{ID: 5, Kind: scenario.Kill, Target: 1, Force: true}
@@ -32,13 +32,18 @@ func TestANameIsFreedIfItsHostIsLostBeforeItHasRecordedTheDeath(t *testing.T) {
 	cases := make(map[string]raceCase)
 	for kind, change := range map[string]func(*op){
 		"plain": unchanged, "restartable": restarts, "detached": func(o *op) { o.Detached = true },
-		"restorable": restorable,
+		"restorable": restorable, "unnamed": func(o *op) { o.Name = "" },
+		"unnamed and restartable": func(o *op) { restarts(o); o.Name = "" },
 	} {
 		cases[kind+"/its owner kills it"] = unrecordedDeath(change, append(calls(), kill))
 		cases[kind+"/it kills itself"] = unrecordedDeath(change, killsItself)
 		cases[kind+"/it exits"] = unrecordedDeath(change, exits)
 		cases[kind+"/its constructor fails"] = unrecordedDeath(func(o *op) { change(o); o.Raises = true }, calls())
-		if kind == "plain" || kind == "detached" {
+		if kind != "detached" && kind != "restorable" {
+			cases[kind+"/its handle is dropped"] = unrecordedDeath(change,
+				append(calls(), op{ID: 5, Kind: scenario.Drop, Target: 1}))
+		}
+		if kind == "plain" || kind == "detached" || kind == "unnamed" {
 			cases[kind+"/it crashes"] = unrecordedDeath(change, calls(pause(5, time.Second)),
 				fault(scenario.CrashWorker, 5, 0, scenario.Here, 1))
 		}

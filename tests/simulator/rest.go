@@ -90,11 +90,19 @@ func (w *world) staleRecords(fail failure) {
 		if in != nil && (!alive || !proto.Equal(record.GetNode(), in.process.node.ref)) {
 			fail(wrongRecord, x, "%v runs in %s, and its record says %v on %x", x, in.process.name, record.GetStatus(),
 				record.GetNode().GetNodeId())
-		} else if in == nil && alive {
+		} else if in == nil && (alive || isLive(record) && !mayStartAgain(x, record)) {
 			fail(wrongRecord, x, "%v does not run, and its record says %v on %x", x, record.GetStatus(),
 				record.GetNode().GetNodeId())
 		}
 	}
+}
+
+// mayStartAgain reports whether an actor that does not run may still wait for a start. One that has run before needs a
+// restart for that, which its record must show.
+func mayStartAgain(x *work, record *mobulav1.ActorRecord) bool {
+	killed := x.stoppedOn != nil && !x.stoppedOn.isDown()
+	return !killed && (len(x.incarnations) == 0 ||
+		x.op.Retries != 0 && record.GetStatus() == mobulav1.ActorStatus_ACTOR_STATUS_RESTARTING)
 }
 
 // leftovers finds what the nodes and the control plane still have after all jobs.

@@ -222,7 +222,7 @@ func (sb *Spillback) Forward(l *kernel.Link, t *kernel.Task) {
 	m.OutlivesDriver, m.Attempts = !t.StopsWithDriver(), nil
 	describeAttempt(t, m)
 	if t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_ACTOR {
-		t.Target().NoteAway(l.Node)
+		t.Target().NoteAway(l.Ref())
 		m.Incarnation, m.Spared = t.Actor().Incarnation(), t.Actor().UncountedRestarts()
 	} else if t.Template.Kind == mobulav1.TemplateKind_TEMPLATE_KIND_FUNCTION && t.Attempt() > 1 {
 		m.Attempts = sb.Lifecycle.Routing().Attempts(&t.Task)

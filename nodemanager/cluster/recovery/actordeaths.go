@@ -20,6 +20,7 @@ type ActorDeaths struct {
 	kills      *forward.KillRecords
 	router     *forward.CallRouter
 	handover   *ActorHandover
+	dropped    *droppedActors
 	restorable *RestorableActors
 	replace    *ReplaceSteps
 }
@@ -97,11 +98,12 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 	switch {
 	case a.LivesRemotely() && a.Killed:
 		ad.kills.Record(a.ID, forward.KilledByProgram) // The handle was dropped while the kill was on its way.
-	case a.LivesRemotely():
+	case a.LivesRemotely() && ad.endsWithItsJob(a):
+	case a.LivesRemotely() && a.Movable():
 		// Otherwise the loss of the host would make the control plane wait for this node to restart the actor.
-		if a.Movable() && !ad.endsWithItsJob(a) {
-			ad.handover.release(a)
-		}
+		ad.handover.release(a)
+	case a.LivesRemotely():
+		ad.dropped.add(a)
 	case a.IsAway() && (a.Killed || death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_KILLED):
 		ad.kills.Record(a.ID, death.GetMessage()) // The kill may not reach the host.
 	default:
@@ -110,12 +112,12 @@ func (ad *ActorDeaths) OnDied(a *kernel.Actor, death *mobulav1.ErrorValue) (reco
 	return true
 }
 
-// repeatDeath records the death of a named or detached actor that this node owns, although its host does that too. If
-// the host is lost first, the control plane gives the record back to this node, unless the actor was recorded as alive
-// and has no restarts. The record would then wait for ever, and would keep the actor's name and its state.
+// repeatDeath records the death of an actor that this node owns, although its host does that too. If the host is lost
+// first, the control plane gives the record back to this node, unless the actor was recorded as alive and has no
+// restarts. The record would then wait for ever. Listings would show it, and it would keep the actor's name and state.
 func (ad *ActorDeaths) repeatDeath(a *kernel.Actor, death *mobulav1.ErrorValue) {
 	switch {
-	case !a.IsAway() || a.Name == "" && !a.Detached():
+	case !a.IsAway():
 	case a.Killed:
 		ad.kills.Record(a.ID, forward.KilledByProgram)
 	case death.GetReason() == mobulav1.ErrorReason_ERROR_REASON_ACTOR_EXITED:

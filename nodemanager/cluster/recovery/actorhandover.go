@@ -82,12 +82,17 @@ func (ah *ActorHandover) Claim(a *kernel.Actor) {
 // host.
 func (ah *ActorHandover) release(a *kernel.Actor) {
 	if a.IsRecorded() {
-		handle := a.Handle.ID
-		ah.releasing[handle] = true
-		ah.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: &mobulav1.ClaimActor{
-			ActorId: a.ID[:], Kind: mobulav1.ClaimActor_KIND_RELEASE, Node: ah.NodeRef(),
-		}}}, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) { delete(ah.releasing, handle) })
+		ah.recordRelease(a.Handle.ID)
 	}
+}
+
+// recordRelease sends the command that releases the actor of a handle.
+func (ah *ActorHandover) recordRelease(handle id.Object) {
+	aid := handle.Task()
+	ah.releasing[handle] = true
+	ah.recorder.Record(&mobulav1.Command{Kind: &mobulav1.Command_ClaimActor{ClaimActor: &mobulav1.ClaimActor{
+		ActorId: aid[:], Kind: mobulav1.ClaimActor_KIND_RELEASE, Node: ah.NodeRef(),
+	}}}, func(*mobulav1.CommandResult, *mobulav1.ErrorValue) { delete(ah.releasing, handle) })
 }
 
 // isReleasing reports whether this node has released an actor, and the control plane has not committed that yet.

@@ -105,6 +105,7 @@ func New(
 	c.Deaths = &ActorDeaths{
 		Shared: k.Shared, actors: x.Actors, lineage: r.Lineage, kills: f.Kills, router: f.Router, handover: c.Handover,
 		restorable: c.Restorable,
+		dropped:    &droppedActors{Shared: k.Shared, recorder: k.Recorder, peers: p.Links, handover: c.Handover},
 	}
 	c.Previous = &PreviousSessions{
 		Shared: k.Shared, objects: o.Table, peers: p.Links, remote: r.Table, ownerTransfers: c.OwnerTransfers,

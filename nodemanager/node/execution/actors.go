@@ -14,6 +14,7 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/node/objects"
 	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
 	"github.com/mobula-dev/mobula/nodemanager/pure/ownership"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
 	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
@@ -257,7 +258,7 @@ func (at *ActorTable) releaseHandle(a *kernel.Actor) {
 func (at *ActorTable) OnCreated(a *kernel.Actor, w *kernel.Worker) {
 	a.LastWorker, w.Hosted = w, w.Hosting(at.Shared, a.ID)
 	a.Lane().Record = a
-	a.NoteAway(id.Node{})
+	a.NoteAway(peerref.Ref{})
 	at.recordAlive(a)
 }
 

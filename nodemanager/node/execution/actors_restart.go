@@ -5,10 +5,10 @@ import (
 	"time"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/node/kernel"
 	"github.com/mobula-dev/mobula/nodemanager/node/objects"
 	"github.com/mobula-dev/mobula/nodemanager/pure/lifecycle"
+	"github.com/mobula-dev/mobula/nodemanager/pure/peerref"
 )
 
 // Restart runs the constructor of an actor's next incarnation, after a pause that is normally 0.
@@ -20,7 +20,7 @@ func (at *ActorTable) Restart(a *kernel.Actor, pause time.Duration) {
 	if !a.IsAway() && a.Checkpoint.IsCurrentFor(a.Incarnation()) {
 		a.Checkpoint.NoteCurrentFor(a.Incarnation() + 1)
 	}
-	a.NoteAway(id.Node{})
+	a.NoteAway(peerref.Ref{})
 	t := at.tasks.newRestart(a)
 	switch a.BeginRestart(&t.Task); {
 	case pause > 0:

@@ -42,7 +42,7 @@ func (a *Actor) LearnIdentity(aid id.Actor, name string) { a.ID, a.Name = aid, n
 // ActorPlacement is the state of an actor whose owner and host are different nodes.
 type ActorPlacement struct {
 	Host peerref.Ref // on the owner: the latest host whose link has closed
-	Away id.Node     // on the owner: the node to which the latest constructor was sent; zero if it has stayed here
+	Away peerref.Ref // on the owner: the node to which the latest constructor was sent; zero if it has stayed here
 	// On a host that has become the owner: the earlier owner, whose death makes the actor an orphan.
 	Creator peerref.Ref
 	// On the owner: the host was drained or has not got the constructor, so the next restart does not count.
@@ -67,11 +67,11 @@ func (a *Actor) NoteReplacing() { a.Placement.replacing = true }
 // IsReplacing reports whether NoteReplacing has been called.
 func (a *Actor) IsReplacing() bool { return a.Placement.replacing }
 
-// NoteAway notes the other node that has got the actor's latest constructor, or the zero id.
-func (a *Actor) NoteAway(host id.Node) { a.Placement.Away = host }
+// NoteAway notes the other node that has got the actor's latest constructor, or the zero value.
+func (a *Actor) NoteAway(host peerref.Ref) { a.Placement.Away = host }
 
 // IsAway reports whether the owner has sent the latest constructor to another node.
-func (a *Actor) IsAway() bool { return a.Placement.Away != id.Node{} }
+func (a *Actor) IsAway() bool { return a.Placement.Away.Node != id.Node{} }
 
 // NoteHost notes the peer that ran the actor when their link closed.
 func (a *Actor) NoteHost(host peerref.Ref) { a.Placement.Host = host }

@@ -67,7 +67,7 @@ func (ls *Lister) actorNode(a *kernel.Actor) *mobulav1.NodeRef {
 		}
 	}
 	if a.State() == lifecycle.Dead && a.IsAway() {
-		return &mobulav1.NodeRef{NodeId: bytes.Clone(a.Placement.Away[:])}
+		return &mobulav1.NodeRef{NodeId: bytes.Clone(a.Placement.Away.Node[:])}
 	}
 	return ls.NodeRef()
 }

@@ -47,7 +47,11 @@ var reverts = []revert{
 	},
 	{
 		"an owner repeats the record of a death on another node", "nodemanager/cluster/recovery/actordeaths.go",
-		"case !a.IsAway() || a.Name == \"\" && !a.Detached():", "case true:",
+		"case !a.IsAway():", "case true:",
+	},
+	{
+		"an owner ends the record of a dropped actor whose host is lost", "nodemanager/cluster/recovery/actordeaths.go",
+		"ad.dropped.add(a)", "_ = ad.dropped",
 	},
 	{
 		"an owner releases a handle that comes back at once", "nodemanager/cluster/remoteobjects/table_borrow.go",
