@@ -199,7 +199,7 @@ func (h *history) reasonToLose(x *work, reader *node) string {
 	if x.op.Stored && slices.ContainsFunc(h.works, func(a *work) bool {
 		return a.op.Detached && slices.Contains(a.passed, x) && a.owner().isLost() &&
 			(x.kept[reader] > a.owner().lost || reader == owner && x.job.hasEnded()) &&
-			(owner.isDown() || mayRestartLate(h, a))
+			(owner.isDown() || mayRenewLate(h))
 	}) {
 		return "it is a large value in the arguments of a detached actor, whose owner was lost"
 	}
@@ -243,11 +243,8 @@ func isReplayedAsInput(h *history, x *work) bool {
 		})
 }
 
-// mayRestartLate reports whether anything but the loss of its owner may have delayed the restart of a detached actor.
-func mayRestartLate(h *history, x *work) bool {
-	return len(h.partitions)+len(h.disturbances) > 0 || count(h.nodes, (*node).isDown) > 1 ||
-		mayLackEnvironment(h, x, 0)
-}
+// mayRenewLate reports whether the node that restarts a detached actor may have failed to hold its arguments in time.
+func mayRenewLate(h *history) bool { return len(h.partitions) > 0 || count(h.nodes, (*node).isDown) > 1 }
 
 // firstShared returns when a node that is still up has first got the ref of some work, or else when its owner was lost.
 // The owner writes the lineage record only when the ref leaves it.

@@ -63,16 +63,27 @@ func TestARestorableActorThatIsLostWithItsOwnerRestartsInItsJob(t *testing.T) {
 	})
 }
 
+// holdsLargeArgument is lostWithItsOwner with a large argument that only the actor holds. If the driver still runs, the
+// actor restarts on the node that owns the argument. Otherwise it restarts on node 1.
+func holdsLargeArgument(exits bool, loss scenario.FaultKind, faults ...scenario.Fault) raceCase {
+	c := lostWithItsOwner(exits, ops{{ID: 20, Kind: scenario.Put, Stored: true}}, nil)
+	c.jobs[0].Script = slices.Insert(c.jobs[0].Script, 3, op{ID: 23, Kind: scenario.Drop, Target: 20})
+	c.faults[0].Kind, c.commitDelay = loss, 100*time.Millisecond
+	c.faults = append(c.faults, faults...)
+	return c
+}
+
 func TestALargeArgumentThatOnlyARestorableActorHoldsSurvivesItsRestart(t *testing.T) {
 	t.Parallel()
 	cases := make(map[string]raceCase)
 	for _, loss := range []scenario.FaultKind{scenario.KillNode, scenario.PowerOff, scenario.Drain} {
-		for driver, exits := range map[string]bool{"the driver runs": false, "the driver has exited": true} {
-			c := lostWithItsOwner(exits, ops{{ID: 20, Kind: scenario.Put, Stored: true}}, nil)
-			c.jobs[0].Script = slices.Insert(c.jobs[0].Script, 3, op{ID: 23, Kind: scenario.Drop, Target: 20})
-			c.faults[0].Kind, c.commitDelay = loss, 100*time.Millisecond
-			cases[string(loss)+"/"+driver] = c
-		}
+		cases[string(loss)+"/the driver runs"] = holdsLargeArgument(false, loss)
+		cases[string(loss)+"/the driver has exited"] = holdsLargeArgument(true, loss)
+	}
+	for delay := 100 * time.Millisecond; delay < time.Second; delay += 100 * time.Millisecond {
+		outage := fault(scenario.Outage, 8, delay, 1, 1)
+		outage.Duration = 40 * time.Second
+		cases["the servers fail after "+delay.String()] = holdsLargeArgument(true, scenario.KillNode, outage)
 	}
 	runRaces(t, cases)
 }

@@ -17,43 +17,57 @@ import (
 // restarts such an actor from its stored spec, and only then learns of those refs. So the settlement of the death does
 // not wait for that node's holds.
 //
-// Invariant: the objects are kept for kernel.Limits.Settle. It has no other state.
+// Invariant: the objects are kept while one of those actors waits for a new owner, and then for kernel.Limits.Settle. It
+// has no other state.
 type argumentKeeper struct{ *kernel.Shared }
 
+// lostActors has the handles of the actors that were lost with a peer, and the refs in their stored specs.
+type lostActors struct{ handles, arguments []id.Object }
+
 // keep takes over those holds of a closed link's session that the restarts may need. It is called without the lock,
-// after the peer's death. If the control plane does not answer within kernel.Limits.Settle, it keeps nothing.
+// after the peer's death. Like those restarts, it waits for the control plane until the node stops.
 func (ak argumentKeeper) keep(s *kernel.Session) {
-	ctx, cancel := context.WithTimeout(ak.Ctx, ak.Limits.Settle)
-	defer cancel()
-	arguments, err := ak.read(ctx, s.Link)
-	for pause := backoff.New(kernel.RecordRetry, kernel.RecordRetryMax); err != nil && pause.Wait(ctx); {
-		arguments, err = ak.read(ctx, s.Link)
-	}
-	if len(arguments) == 0 {
-		return
+	lost, err := ak.read(s.Link)
+	for pause := backoff.New(kernel.RecordRetry, kernel.RecordRetryMax); err != nil && pause.Wait(ak.Ctx); {
+		lost, err = ak.read(s.Link)
 	}
 	ak.Loop.Locked(func() {
-		if ak.Loop.Closing() {
+		held := slices.DeleteFunc(lost.arguments, func(oid id.Object) bool {
+			o := ak.Dir.Lookup(oid)
+			return o == nil || o.HeldBy(s.ID) == 0
+		})
+		if len(held) == 0 || ak.Loop.Closing() {
 			return
 		}
 		holder := ak.Loop.InternalSession(s.Job)
-		for _, oid := range arguments {
-			if o := ak.Dir.Lookup(oid); o != nil && o.HeldBy(s.ID) > 0 {
-				ak.Dir.Hold(o, holder.ID)
-			}
+		for _, oid := range held {
+			ak.Dir.Hold(ak.Dir.Lookup(oid), holder.ID)
 		}
 		ak.Loop.GoBackground(func() {
+			for ak.Ctx.Err() == nil && ak.mayWait(lost.handles) {
+				peers.Sleep(ak.Ctx, ak.Limits.Settle)
+			}
 			peers.Sleep(ak.Ctx, ak.Limits.Settle)
 			ak.Loop.Locked(func() { ak.Dir.SessionGone(holder.ID) })
 		})
 	})
 }
 
-// read returns the refs in the stored specs of the actors that were lost with a link's peer.
-func (ak argumentKeeper) read(ctx context.Context, l *kernel.Link) (arguments []id.Object, err error) {
+// mayWait reports whether one of the actors still waits for a new owner, or the control plane does not answer.
+func (ak argumentKeeper) mayWait(handles []id.Object) bool {
+	ctx, cancel := context.WithTimeout(ak.Ctx, ak.Limits.Answer)
+	defer cancel()
+	records, err := kernel.ActorRecords(ctx, ak.Shared, handles)
+	return err != nil || slices.ContainsFunc(handles, func(h id.Object) bool { return records[h].GetWaiting() })
+}
+
+// read returns the actors with stored specs that were lost with a link's peer.
+func (ak argumentKeeper) read(l *kernel.Link) (lost lostActors, err error) {
+	ctx, cancel := context.WithTimeout(ak.Ctx, ak.Limits.Transfer)
+	defer cancel()
 	keys, err := kernel.KeysOf(ctx, ak.Shared, keyspace.RestorableActors, false)
 	if err != nil {
-		return nil, err
+		return lostActors{}, err
 	}
 	var handles []id.Object
 	for _, key := range keys {
@@ -63,7 +77,7 @@ func (ak argumentKeeper) read(ctx context.Context, l *kernel.Link) (arguments []
 	}
 	records, err := kernel.ActorRecords(ctx, ak.Shared, handles)
 	if err != nil {
-		return nil, err
+		return lostActors{}, err
 	}
 	for _, handle := range handles {
 		if !wasLostWith(records[handle], l) {
@@ -71,17 +85,17 @@ func (ak argumentKeeper) read(ctx context.Context, l *kernel.Link) (arguments []
 		}
 		key, err := kernel.ReadKey(ctx, ak.Shared, keyspace.RestorableActors, handle.Task().String())
 		if err != nil {
-			return nil, err
+			return lostActors{}, err
 		}
 		var spec mobulav1.DetachedActor
 		if spec.UnmarshalVT(key.GetValue()) != nil {
 			continue // No node can restart the actor.
 		}
 		if refs, malformed := id.Objects(spec.GetBorrowed()); malformed == nil {
-			arguments = slices.AppendSeq(arguments, refs)
+			lost.handles, lost.arguments = append(lost.handles, handle), slices.AppendSeq(lost.arguments, refs)
 		}
 	}
-	return arguments, nil
+	return lost, nil
 }
 
 // wasLostWith reports whether a record, which may be nil, is that of an actor of a link's job that ran on the link's

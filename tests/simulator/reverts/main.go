@@ -50,6 +50,10 @@ var reverts = []revert{
 		"case !a.IsAway():", "case true:",
 	},
 	{
+		"the arguments of a lost actor are kept while it waits", "nodemanager/cluster/remoteobjects/argumentkeeper.go",
+		"ak.Ctx.Err() == nil && ak.mayWait(lost.handles)", "false",
+	},
+	{
 		"an owner ends the record of a dropped actor whose host is lost", "nodemanager/cluster/recovery/actordeaths.go",
 		"ad.dropped.add(a)", "_ = ad.dropped",
 	},
