@@ -87,3 +87,41 @@ func TestALargeArgumentThatOnlyARestorableActorHoldsSurvivesItsRestart(t *testin
 	}
 	runRaces(t, cases)
 }
+
+func TestTwoRestorableActorsThatAreLostAtOnceKeepTheirLargeArguments(t *testing.T) {
+	t.Parallel()
+	// creator is a task on a node that creates a restorable actor there, which keeps a large value of the driver's node.
+	creator := func(v scenario.Var, on scenario.Node, name string) ops {
+		actor := with(named(v+2, on), func(o *op) {
+			restorable(o)
+			o.Name, o.Refs, o.Body = name, vars{v}, ops{keep(v+3, v), get(v+4, v)}
+		})
+		return ops{
+			{ID: v, Kind: scenario.Put, Stored: true},
+			{ID: v + 1, Kind: scenario.Task, On: on, Refs: vars{v}, Body: ops{actor, call(v+5, v+2, 0), get(v+6, v+5)}},
+			get(v+7, v+1),
+		}
+	}
+	cases := make(map[string]raceCase)
+	for name, second := range map[string]scenario.Node{"on one node": 3, "on two nodes": 4} {
+		c := raceCase{
+			jobs: []scenario.Job{
+				{Node: 2, Script: slices.Concat(creator(10, 3, "first"), creator(20, second, "second"))},
+				{Node: 1, Script: ops{
+					pause(1, 4*time.Second), pause(2, time.Second), settle(3),
+					{ID: 4, Kind: scenario.Lookup, Name: "first"}, call(5, 4, 0), get(6, 5),
+					{ID: 7, Kind: scenario.Lookup, Name: "second"}, call(8, 7, 0), get(9, 8),
+				}},
+			},
+			faults:      []scenario.Fault{fault(scenario.KillNode, 2, 0, 3, 1)},
+			want:        []string{"n3 is declared dead", "gets v5", "gets v8"},
+			never:       []string{"gets an error"},
+			commitDelay: 100 * time.Millisecond,
+		}
+		if second != 3 {
+			c.faults = append(c.faults, fault(scenario.KillNode, 2, 0, second, 1))
+		}
+		cases[name] = c
+	}
+	runRaces(t, cases)
+}
