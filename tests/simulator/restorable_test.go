@@ -90,15 +90,16 @@ func TestALargeArgumentThatOnlyARestorableActorHoldsSurvivesItsRestart(t *testin
 
 func TestTwoRestorableActorsThatAreLostAtOnceKeepTheirLargeArguments(t *testing.T) {
 	t.Parallel()
-	// creator is a task on a node that creates a restorable actor there, which keeps a large value of the driver's node.
+	// creator is a task that creates a restorable actor on its node. The actor keeps a large value of the driver.
 	creator := func(v scenario.Var, on scenario.Node, name string) ops {
 		actor := with(named(v+2, on), func(o *op) {
 			restorable(o)
 			o.Name, o.Refs, o.Body = name, vars{v}, ops{keep(v+3, v), get(v+4, v)}
 		})
+		body := ops{actor, call(v+5, v+2, 0), get(v+6, v+5)}
 		return ops{
 			{ID: v, Kind: scenario.Put, Stored: true},
-			{ID: v + 1, Kind: scenario.Task, On: on, Refs: vars{v}, Body: ops{actor, call(v+5, v+2, 0), get(v+6, v+5)}},
+			{ID: v + 1, Kind: scenario.Task, On: on, Refs: vars{v}, Body: body},
 			get(v+7, v+1),
 		}
 	}

@@ -17,8 +17,8 @@ import (
 // restarts such an actor from its stored spec, and only then learns of those refs. So the settlement of the death does
 // not wait for that node's holds.
 //
-// Invariant: the objects are kept while one of those actors waits for a new owner, and then for kernel.Limits.Settle. It
-// has no other state.
+// Invariant: the objects are kept while one of those actors waits for a new owner, and then for kernel.Limits.Settle.
+// It has no other state.
 type argumentKeeper struct{ *kernel.Shared }
 
 // lostActors has the handles of the actors that were lost with a peer, and the refs in their stored specs.
