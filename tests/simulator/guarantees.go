@@ -244,7 +244,9 @@ func isReplayedAsInput(h *history, x *work) bool {
 }
 
 // mayRenewLate reports whether the node that restarts a detached actor may have failed to hold its arguments in time.
-func mayRenewLate(h *history) bool { return len(h.partitions) > 0 || count(h.nodes, (*node).isDown) > 1 }
+func mayRenewLate(h *history) bool {
+	return len(h.partitions) > 0 || count(h.nodes, (*node).isDown) > 1
+}
 
 // firstShared returns when a node that is still up has first got the ref of some work, or else when its owner was lost.
 // The owner writes the lineage record only when the ref leaves it.
