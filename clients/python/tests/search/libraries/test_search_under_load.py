@@ -83,10 +83,9 @@ def service(**variables):
         command, env=environment(PORT="0", **variables), stdout=subprocess.PIPE, text=True
     ) as process:
         try:
-            yield (
-                psutil.Process(process.pid),
-                next(line for line in process.stdout if line.startswith("Open ")).split()[1],
-            )
+            announcement = next((line for line in process.stdout if line.startswith("Open ")), None)
+            assert announcement, "the service has exited at its start, and its error is printed above"
+            yield psutil.Process(process.pid), announcement.split()[1]
         finally:
             process.kill()
 
