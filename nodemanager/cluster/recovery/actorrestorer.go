@@ -101,7 +101,7 @@ func (ar *ActorRestorer) TryAgain(aid id.Actor) {
 func (ar *ActorRestorer) answerNext() {
 	for aid, ok := ar.offers.take(); ok; aid, ok = ar.offers.take() {
 		ar.Loop.GoBackground(func() {
-			if untilDone(ar.Ctx, func() error { return ar.answer(ar.Ctx, aid) }) == nil {
+			if kernel.UntilDone(ar.Ctx, func() error { return ar.answer(ar.Ctx, aid) }) == nil {
 				ar.Loop.Locked(func() {
 					ar.offers.done(aid)
 					ar.answerNext()

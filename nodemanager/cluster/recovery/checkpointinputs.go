@@ -73,7 +73,7 @@ func (ci *CheckpointInputs) ProvideRefs(s *kernel.Session, state *mobulav1.Check
 
 // AwaitSpec returns nil once another node could run the constructor of a detached actor.
 func (ci *CheckpointInputs) AwaitSpec(ctx context.Context, a *kernel.Actor) error {
-	return untilDone(ctx, func() error {
+	return kernel.UntilDone(ctx, func() error {
 		if !ci.restorable.canRestartElsewhere(ctx, a) {
 			return errors.New("they were not stored in time")
 		}

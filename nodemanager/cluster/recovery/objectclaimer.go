@@ -97,13 +97,13 @@ func (oc *objectClaimer) begin(x *ownerSearch) {
 	oc.Loop.GoBackground(func() {
 		ctx, cancel := context.WithTimeout(backoff.UntilDeadline(oc.Ctx), oc.Limits.Transfer)
 		defer cancel()
-		err := untilDone(ctx, func() error { return oc.load(ctx, x, awaiting) })
+		err := kernel.UntilDone(ctx, func() error { return oc.load(ctx, x, awaiting) })
 		if err == nil && oc.peers.HasDied(x.latest()) {
 			oc.delegate(ctx, x)
 		}
 		oc.Loop.Locked(func() { awaiting = oc.claim(x, err == nil) })
 		if err == nil {
-			err = untilDone(ctx, func() error { return oc.findOwners(ctx, x, awaiting) })
+			err = kernel.UntilDone(ctx, func() error { return oc.findOwners(ctx, x, awaiting) })
 		}
 		if err != nil && oc.Ctx.Err() == nil {
 			oc.Log.Warn("cannot take over the objects of a lost node: the control plane does not answer", "node",
@@ -115,15 +115,6 @@ func (oc *objectClaimer) begin(x *ownerSearch) {
 			oc.findAfterSettlement(x, awaiting)
 		}
 	})
-}
-
-// untilDone calls attempt until it succeeds or ctx ends.
-func untilDone(ctx context.Context, attempt func() error) error {
-	for retry := backoff.New(kernel.RecordRetry, kernel.RecordRetryMax); ; {
-		if err := attempt(); err == nil || !retry.Wait(ctx) {
-			return err
-		}
-	}
 }
 
 // isLost reports whether an actor, whose record may be nil, has died with its node and its owner.
@@ -212,7 +203,8 @@ func (oc *objectClaimer) delegate(ctx context.Context, x *ownerSearch) {
 	ctx, cancel := context.WithTimeout(ctx, oc.Limits.Answer)
 	defer cancel()
 	for _, r := range requests {
-		if err := untilDone(ctx, func() error { return oc.sender.send(ctx, r) }); err != nil && oc.Ctx.Err() == nil {
+		err := kernel.UntilDone(ctx, func() error { return oc.sender.send(ctx, r) })
+		if err != nil && oc.Ctx.Err() == nil {
 			oc.Log.Warn("no node of their job has taken over the objects of a lost node", "node", x.latest().Node,
 				"job", r.Job, "error", err)
 		}
@@ -476,7 +468,7 @@ func (oc *objectClaimer) findAfterSettlement(x *ownerSearch, objects []id.Object
 	oc.settler.Await(x.transfer.link)
 	ctx, cancel := context.WithTimeout(backoff.UntilDeadline(oc.Ctx), oc.Limits.Transfer)
 	defer cancel()
-	_ = untilDone(ctx, func() error { // Without an answer, the objects are lost.
+	_ = kernel.UntilDone(ctx, func() error { // Without an answer, the objects are lost.
 		err := oc.findOwners(ctx, x, objects)
 		if err == nil && slices.ContainsFunc(objects, func(oid id.Object) bool {
 			return x.actors[oid].GetOfferedTo() != nil

@@ -47,7 +47,7 @@ func (so *specOwners) run() {
 		peers.Sleep(so.Ctx, so.Limits.Settle+so.Limits.Transfer)
 		for _, aid := range so.ownedActors() {
 			// The attempts end with the node.
-			_ = untilDone(so.Ctx, func() error { return so.update(aid) })
+			_ = kernel.UntilDone(so.Ctx, func() error { return so.update(aid) })
 		}
 		so.Loop.Locked(func() {
 			so.deaths -= handled

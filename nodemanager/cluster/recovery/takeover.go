@@ -145,7 +145,7 @@ func (tv *TakeOverServer) OnRequest(s *kernel.Session, q *mobulav1.Query, r *mob
 	}
 	objects := tv.hold(j, request)
 	tv.queries.AnswerLater(s, q, r, func(ctx context.Context) error {
-		return untilDone(ctx, func() (err error) {
+		return kernel.UntilDone(ctx, func() (err error) {
 			tv.Loop.Locked(func() {
 				if slices.ContainsFunc(objects, tv.renewer.mayClaim) {
 					err = errors.New("this node has not made its claims yet")

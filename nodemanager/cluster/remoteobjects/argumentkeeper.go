@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
-	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/internal/keyspace"
 	"github.com/mobula-dev/mobula/nodemanager/cluster/peers"
@@ -27,9 +26,9 @@ type lostActors struct{ handles, arguments []id.Object }
 // keep takes over those holds of a closed link's session that the restarts may need. It is called without the lock,
 // after the peer's death. Like those restarts, it waits for the control plane until the node stops.
 func (ak argumentKeeper) keep(s *kernel.Session) {
-	lost, err := ak.read(s.Link)
-	for pause := backoff.New(kernel.RecordRetry, kernel.RecordRetryMax); err != nil && pause.Wait(ak.Ctx); {
-		lost, err = ak.read(s.Link)
+	var lost lostActors
+	if kernel.UntilDone(ak.Ctx, func() (err error) { lost, err = ak.read(s.Link); return err }) != nil {
+		return
 	}
 	ak.Loop.Locked(func() {
 		held := slices.DeleteFunc(lost.arguments, func(oid id.Object) bool {

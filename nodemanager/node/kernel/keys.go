@@ -6,12 +6,22 @@ import (
 	"slices"
 
 	mobulav1 "github.com/mobula-dev/mobula/gen/mobula/v1"
+	"github.com/mobula-dev/mobula/internal/backoff"
 	"github.com/mobula-dev/mobula/internal/id"
 	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
 // The functions in this file access the records and keys that nodes keep in the control plane for themselves. Those
 // that take a context block, and must be called without the lock.
+
+// UntilDone calls attempt until it succeeds or ctx ends. It pauses between two calls, and returns the last error.
+func UntilDone(ctx context.Context, attempt func() error) error {
+	for retry := backoff.New(RecordRetry, RecordRetryMax); ; {
+		if err := attempt(); err == nil || !retry.Wait(ctx) {
+			return err
+		}
+	}
+}
 
 // ReadRecord returns one record of the control plane. The record is empty if it does not exist.
 func ReadRecord(ctx context.Context, sh *Shared, key *mobulav1.RecordKey) (*mobulav1.Record, error) {
