@@ -58,6 +58,39 @@ test("a task fails if it waits for a client of the driver's module, and no other
   assert.equal(output.match(/can never finish, .* create the callback's client in a set-up/g)?.length, 2, output);
 });
 
+/** The first task makes its worker collect garbage. The second task then waits for a blocked callback there. */
+const secondTask = (stallMs: number, second: string) => `${TASKS}
+const collect = globalThis.gc;
+let collected = () => {};
+const nextCollection = () => new Promise((resolve) => (collected = resolve));
+globalThis.gc = () => {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${stallMs});
+  collect();
+  collected();
+};
+const first = mobula.remote("first", () => {
+  ofModule.query((n) => double.call(n));
+  return nextCollection();
+});
+const second = mobula.remote("second", ${second});
+await mobula.init({ numCpus: 1 });
+await first.call();
+console.log(await mobula.get(second.remote(), { timeoutMs: 60_000 }).catch((error) => error.message));
+`;
+
+for (const [when, driver] of Object.entries({
+  "its worker has stalled in an earlier collection": secondTask(1000, `() => query("module")`),
+  "it begins to wait only after a collection": secondTask(
+    0,
+    `() => { const answer = query("module"); return nextCollection().then(() => answer); }`,
+  ),
+})) {
+  test(`such a task fails if ${when}`, async (t) => {
+    const { sh } = project(t, { "driver.mjs": driver });
+    assert.match(await sh("node driver.mjs", { NODE_OPTIONS: "--expose-gc" }), /can never finish/);
+  });
+}
+
 const KEPT = `${TASKS}
 const kept = [];
 const listen = mobula.remote("listen", () => new Promise((resolve) => {

@@ -10,7 +10,7 @@ import { type Running, unfinished } from "../task.js";
 
 /** The shortest time from a blocked callback to the check of the tasks. */
 const CHECK_MS = 1000;
-/** The pause between two checks is at least this many times as long as a check. */
+/** The pause between two checks is at least this many times as long as a check computes. */
 const PAUSE_FACTOR = 100;
 /** How long a task may run after a callback was blocked, before the worker warns. */
 const WARN_MS = 10_000;
@@ -21,8 +21,8 @@ const CAUSE =
 const ADVICE =
   "create the callback's client in a set-up function, or move the task to a module that does not call init";
 
-/** The tasks that were running when a callback was blocked, and have not been checked since. */
-const suspects = new Set<Running>();
+/** The tasks that were running when a callback was blocked. They are checked until they have ended. */
+let suspects = new Set<Running>();
 let checkMs = CHECK_MS;
 let mayWarn = true;
 let collect: (() => void) | undefined;
@@ -38,10 +38,24 @@ export function watchForStuckTasks(): void {
 }
 
 function checkSuspects(): void {
+  const computedMs = stopwatch();
+  suspects = new Set(failStuck([...suspects]));
+  checkMs = Math.max(CHECK_MS, computedMs() * PAUSE_FACTOR);
+  // A task may do other work first, and only then wait for the blocked callback.
+  if (suspects.size > 0) setTimeout(checkSuspects, checkMs).unref();
+}
+
+/**
+ * Returns a function that tells for how many milliseconds the process has computed since this call. The clock alone
+ * would count a stall of a busy machine, and the CPU time alone would count every thread.
+ */
+function stopwatch(): () => number {
   const started = performance.now();
-  failStuck([...suspects]);
-  suspects.clear();
-  checkMs = Math.max(CHECK_MS, (performance.now() - started) * PAUSE_FACTOR);
+  const used = process.cpuUsage();
+  return () => {
+    const { user, system } = process.cpuUsage(used);
+    return Math.min(performance.now() - started, (user + system) / 1000);
+  };
 }
 
 /** A client may keep the callback, and thereby the task's promise. Such a task cannot be told from a slow one. */
