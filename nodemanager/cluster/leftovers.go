@@ -28,6 +28,7 @@ func Leftovers(c *Components) []string {
 	add(c.Remote.Keeper.Leftovers(), "closed links with holds")
 	add(c.Recovery.Renewer.Leftovers(), "renewals")
 	add(c.Recovery.Handover.Leftovers(), "releases of actors")
+	add(c.Recovery.Deaths.Leftovers(), "dropped actors")
 	add(c.Forwarding.Router.Leftovers(), "routes")
 	add(c.Forwarding.Specs.Leftovers(), "kept specs")
 	add(c.Forwarding.Committer.Leftovers(), "results that wait for their owner")

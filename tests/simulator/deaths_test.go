@@ -50,3 +50,16 @@ func TestAnActorIsRecordedAsDeadIfItsHostIsLostBeforeItHasRecordedTheDeath(t *te
 	}
 	runRaces(t, cases)
 }
+
+func TestEveryDroppedActorIsRecordedAsDeadIfTheirHostIsLostBeforeItHasRecordedThem(t *testing.T) {
+	t.Parallel()
+	drop := func(id, actor scenario.Var) op { return op{ID: id, Kind: scenario.Drop, Target: actor} }
+	cases := make(map[string]raceCase)
+	for name, gap := range map[string]time.Duration{"at once": 0, "in turn": time.Second} {
+		cases[name] = unrecordedDeath(func(*op) {}, ops{
+			with(isolated(6, 3), func(o *op) { o.Body = ops{pause(7, 100*time.Millisecond)} }),
+			call(3, 1, 0), call(8, 6, 0), get(4, 3), get(9, 8), drop(5, 1), pause(10, gap), drop(11, 6),
+		})
+	}
+	runRaces(t, cases)
+}

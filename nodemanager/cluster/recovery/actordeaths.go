@@ -25,6 +25,9 @@ type ActorDeaths struct {
 	replace    *ReplaceSteps
 }
 
+// Leftovers counts the dropped actors whose records may still be pending.
+func (ad *ActorDeaths) Leftovers() int { return ad.dropped.count() }
+
 // KillRemote sends a client's kill along the route of a remote actor, and records a final kill.
 func (ad *ActorDeaths) KillRemote(a *kernel.Actor, m *mobulav1.KillActor) {
 	if ad.router.Kill(a, m); m.GetNoRestart() {

@@ -12,8 +12,8 @@ import (
 	"github.com/mobula-dev/mobula/nodemanager/system/recorder"
 )
 
-// droppedMax limits the list of dropped actors. If a further actor's record stays pending, it ends with its job.
-const droppedMax = 100_000
+// droppedMax limits the list of dropped actors. If the host of a further actor is lost early, its record stays pending.
+const droppedMax = 100_000 // limits.md: droppedActors
 
 // droppedActors ends the records of the actors without restarts that this node has left to their hosts. If a host is
 // lost before it has recorded such an actor as alive, the record waits for this node, which has forgotten the actor.
@@ -44,7 +44,13 @@ func (da *droppedActors) add(a *kernel.Actor) {
 	if len(da.list) > 0 || da.Loop.GoBackground(da.check) {
 		da.list = append(da.list, droppedActor{a.Handle.ID, a.Placement.Away})
 	}
+	if len(da.list) == droppedMax {
+		da.Log.Warn("too many dropped actors wait for their records, so further ones may stay listed as pending",
+			"limit", droppedMax)
+	}
 }
+
+func (da *droppedActors) count() int { return len(da.list) }
 
 // check reads the records in batches, until none of them is pending.
 func (da *droppedActors) check() {
