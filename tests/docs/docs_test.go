@@ -258,13 +258,15 @@ func TestTheIndexLinksToEveryPageForUsers(t *testing.T) {
 	}
 }
 
+var notInAnchors = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+
 // anchors returns the names by which the headings of a document can be linked to.
 func anchors(document string) []string {
 	var all []string
 	for line := range strings.Lines(document) {
 		if heading, ok := strings.CutPrefix(strings.TrimLeft(line, "#"), " "); ok && strings.HasPrefix(line, "#") {
 			heading = strings.ToLower(strings.TrimSpace(heading))
-			heading = regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(heading, "")
+			heading = notInAnchors.ReplaceAllString(heading, "")
 			all = append(all, strings.ReplaceAll(heading, " ", "-"))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/mobula-dev/mobula/internal/id"
+	"github.com/mobula-dev/mobula/tests/framework/long"
 )
 
 // The simulation moves bytes over links of a limited rate, in steps of time. One node chooses all sources. Connections
@@ -65,6 +66,7 @@ type links struct {
 // newLinks returns hosts, of which the first origins ones share the values between them.
 func newLinks(t *testing.T, origins, readers, values int, size, rate float64, roundTrip time.Duration) *links {
 	t.Helper()
+	long.UnderRace(t, "the simulation computes for a minute in one goroutine")
 	l := &links{
 		t: t, roundTrip: roundTrip, step: time.Duration(64e3/rate*1e6) * time.Microsecond, size: size,
 		rng: rand.New(rand.NewPCG(1, 2)), byID: make(map[id.Node]*linkHost), events: make(map[time.Duration][]func()),
