@@ -80,9 +80,18 @@ func (h *history) reachable(isRoot func(*work) bool) map[*work]bool {
 	return h.reachableWithout(isRoot, func(*work) bool { return false })
 }
 
-// surelyReachable is reachable without the calls that a node may have dropped, unseen by any process.
+// surelyReachable is reachable without the work that a node may have dropped, unseen by any process.
 func (h *history) surelyReachable(isRoot func(*work) bool) map[*work]bool {
-	return h.reachableWithout(isRoot, mayBeDropped)
+	return h.reachableWithout(isRoot, func(x *work) bool { return mayBeDropped(x) || mayLackName(h, x) })
+}
+
+// mayLackName reports whether an actor may have failed because its name was taken, after its creator had ended.
+func mayLackName(h *history, x *work) bool {
+	if x.op.Kind != scenario.Actor || x.op.Name == "" || x.op.GetIfExists || len(x.runs) > 0 {
+		return false
+	}
+	return x.parent.creatorEnded() != 0 &&
+		slices.ContainsFunc(h.named(x.op.Name), func(other *work) bool { return other != x && other.isUnfinished() })
 }
 
 // mayBeDropped reports whether the death of its actor may have failed a call whose caller has died too, or may have
@@ -94,8 +103,14 @@ func mayBeDropped(x *work) bool {
 	if len(x.runs) > 0 {
 		return x.runs[len(x.runs)-1].incarnation.ended != 0 && x.actor.kills > 0
 	}
-	return x.parent.process.exited != 0 &&
-		count(x.actor.incarnations, func(in *incarnation) bool { return in.ended >= x.at }) > x.op.Retries
+	if x.parent.process.exited == 0 {
+		return false
+	}
+	retries := x.op.Retries
+	if a := x.actor.op; a.Retries == 0 && !a.Durable { // A retry needs a restart.
+		retries = 0
+	}
+	return count(x.actor.incarnations, func(in *incarnation) bool { return in.ended >= x.at }) > retries
 }
 
 // reachableWithout is reachable, if the work that passes the test isDropped holds nothing.

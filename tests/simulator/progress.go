@@ -142,7 +142,7 @@ func blocksDrain(h *history, n *node) bool {
 		case x.op.Kind == scenario.Put || x.op.Kind == scenario.Group:
 			return false
 		case in == nil:
-			return (x.owner() == n || slices.Contains(h.hosts(x), n)) && isUnfinished(h, x)
+			return (x.owner() == n || slices.Contains(h.hosts(x), n)) && (isUnfinished(h, x) || mayRunOn(h, x))
 		case x.op.Detached && (x.owner() == n || in.process.node == n):
 			return x.op.Retries == 0 || len(x.args)+len(x.checkpoints) > 0
 		default:
@@ -150,6 +150,11 @@ func blocksDrain(h *history, n *node) bool {
 				(x.op.Retries == 0 || len(x.args)+len(x.passed)+len(x.checkpoints) > 0 && x.owner() == n)
 		}
 	})
+}
+
+// mayRunOn reports whether a task runs that a node may stop as an orphan, but need not.
+func mayRunOn(h *history, x *work) bool {
+	return x.abandoned != "" && !h.mustStopOrphan(x) && slices.ContainsFunc(x.runs, (*run).isRunning)
 }
 
 // isUnfinished reports whether some work that has not failed or been stopped still waits for its outcome.
