@@ -50,6 +50,9 @@ func (ls *Links) IsDead(l *kernel.Link) bool {
 // HasDied reports whether an epoch of a node is known to be dead.
 func (ls *Links) HasDied(p peerref.Ref) bool { return ls.channels.IsDead(p.Node, p.Epoch) }
 
+// HasEverDied reports whether any epoch of a node is known to be dead.
+func (ls *Links) HasEverDied(node id.Node) bool { return ls.channels.IsDead(node, 1) }
+
 // checkChannel returns an error if a link must not open, because its channel has ended or this node's lease is over.
 func (ls *Links) checkChannel(l *kernel.Link) error {
 	if ls.Lease.IsOverAt(ls.Loop.Now()) {

@@ -188,6 +188,8 @@ func (lc *Locations) fetchFrom(t *trackedValue, p objectpull.Peer) {
 		from.Client, from.Key.Relay = peers.BulkClientOf(l), l == t.upstream
 	} else {
 		from.Client = lc.peers.BulkClient(p.Node, p.Address)
+		// The source may have been named before its death. If it is silent, the pull soon asks for another one.
+		p.Optional = p.Optional || lc.peers.HasEverDied(p.Node)
 	}
 	if t.pull.source = p.Node; len(t.pull.tried) == 0 {
 		t.pull.since = lc.Loop.Now()
