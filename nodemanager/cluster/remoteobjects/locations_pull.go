@@ -218,7 +218,7 @@ func (lc *Locations) finish(t *trackedValue, p *pull, b segment.Block, err error
 	}
 	t.pull = nil
 	if err == nil {
-		err = lc.Store.Seal(lc.puller.SessionID(), t.object.ID, b, objectstore.Meta{})
+		err = lc.seal(t, b)
 	}
 	if err != nil {
 		p.download.Close(err)
@@ -240,6 +240,18 @@ func (lc *Locations) finish(t *trackedValue, p *pull, b segment.Block, err error
 	}
 	lc.remote.pullDone(t.object, nil, p.waiting)
 	return true
+}
+
+// errOtherResult means that the store has the bytes of a run whose result has other refs.
+var errOtherResult = errors.New("the store has the result of another run")
+
+// seal adds the bytes of a finished pull to the store.
+func (lc *Locations) seal(t *trackedValue, b segment.Block) error {
+	oid := t.object.ID
+	if earlier, ok := lc.Store.Lookup(oid); ok && !objects.HasHeader(t.value, earlier.Header) {
+		return errOtherResult
+	}
+	return lc.Store.Seal(lc.puller.SessionID(), oid, b, objectstore.Meta{Header: t.value.Encoded})
 }
 
 // StoreBytes adds a value to the store that has not come from a peer. It runs without the lock, and waits for room
@@ -271,6 +283,9 @@ func newStamp() uint32 { return 1 + rand.Uint32N(1<<32-1) } //nolint:gosec // a 
 
 // notStoredError returns the error of a pull whose bytes cannot be put into the store.
 func notStoredError(oid id.Object, err error) *mobulav1.ErrorValue {
+	if errors.Is(err, errOtherResult) {
+		return objects.OtherResultError(oid)
+	}
 	kind := mobulav1.ErrorKind_ERROR_KIND_STORE_FULL
 	if full, ok := errors.AsType[*objectstore.FullError](err); ok {
 		kind = objects.FullKind(full)

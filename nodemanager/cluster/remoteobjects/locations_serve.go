@@ -79,7 +79,7 @@ func (lc *Locations) storedSource(oid id.Object, o *ownership.Object) (transfer.
 	if err != nil {
 		return transfer.Source{}, errors.Join(transfer.ErrGone, err)
 	}
-	if p.File && p.State == objectstore.Damaged {
+	if p.File && p.State == objectstore.Damaged || o != nil && !objects.HasHeader(o.Value(), p.Header) {
 		return transfer.Source{}, errors.Join(transfer.ErrGone, lc.Store.Unpin(lc.puller.SessionID(), oid))
 	}
 	lc.linger(o)

@@ -157,8 +157,8 @@ func (st *Storage) unpinAll(s *kernel.Session, oid id.Object) {
 
 // seal adds an object that a client has written to the store, and returns its size. If the object was sealed before, it
 // returns the size of the first copy.
-func (st *Storage) seal(s *kernel.Session, oid id.Object, b *mobulav1.Block) (uint64, error) {
-	meta := objectstore.Meta{}
+func (st *Storage) seal(s *kernel.Session, oid id.Object, b *mobulav1.Block, header []byte) (uint64, error) {
+	meta := objectstore.Meta{Header: header}
 	if o := st.Dir.Lookup(oid); o != nil {
 		switch m := o.Producer.(type) {
 		case *kernel.Task:
@@ -247,6 +247,9 @@ func (st *Storage) locateFor(
 	}
 	if p.File && !canRead(s, p) {
 		return errorvalue.Encode(unreadable(o.ID, p.State)), true
+	}
+	if !HasHeader(o.Value(), p.Header) {
+		return errorvalue.Encode(OtherResultError(o.ID)), true
 	}
 	return placed(o.Value(), p.Block, st.Store.MostlyPinned()), true
 }

@@ -56,12 +56,16 @@ func (ot *Table) admit(s *kernel.Session, oid id.Object, p *kernel.ParsedValue) 
 	}
 	if b := m.GetBlock(); b != nil {
 		var err error
-		if v.Size, err = ot.storage.seal(s, oid, b); err != nil {
-			return nil, err
-		}
 		m.Block = nil
 		if v.Encoded, err = m.MarshalVT(); err != nil {
 			return nil, fmt.Errorf("value of object %v: %w", oid, err)
+		}
+		if !ot.matchEarlierCopy(s, oid, v) {
+			ot.storage.DiscardValue(s, encoded)
+			return FailedValue(errorvalue.Encode(OtherResultError(oid))), nil
+		}
+		if v.Size, err = ot.storage.seal(s, oid, b, v.Encoded); err != nil {
+			return nil, err
 		}
 		v.Stored = true
 		return v, nil

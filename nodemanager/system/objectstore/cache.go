@@ -81,6 +81,16 @@ func (s *Store) TakeCached(oid id.Object, stamp uint64) bool {
 	return true
 }
 
+// EvictCopy evicts the cached copy of an object, and reports whether that has removed the object.
+func (s *Store) EvictCopy(oid id.Object) bool {
+	o := s.objects[oid]
+	if o == nil || !o.cached {
+		return false
+	}
+	s.evict(s.cacheIndex(o))
+	return o.pins == 0
+}
+
 // HasCached reports whether there is a cached copy with that stamp. Such a copy may be pinned.
 func (s *Store) HasCached(oid id.Object, stamp uint64) bool {
 	o := s.objects[oid]

@@ -23,7 +23,7 @@ var (
 	ErrNotPinned = errors.New("object is not pinned by the session")
 )
 
-// Meta describes a sealed object, for reports on what fills the store.
+// Meta describes a sealed object. All fields but Header are for reports on what fills the store.
 type Meta struct {
 	// Holder is the session for which the object was created, and which is asked to collect garbage. If it is 0 or a
 	// closed session, the writer is used.
@@ -32,6 +32,8 @@ type Meta struct {
 	CallSite string
 	// Name is the function that produced the object, or empty for a put.
 	Name string
+	// Header is the encoded value to which the bytes belong, or nil. The store never reads it.
+	Header []byte
 }
 
 // object is a sealed object.
@@ -86,6 +88,8 @@ type Placement struct {
 	File  bool
 	State FileState
 	Sum   uint32
+	// Header is that of the object's Meta.
+	Header []byte
 }
 
 // Seal adds an object that its writer has completed. It is idempotent. It returns ErrExists if the object is already
@@ -209,6 +213,7 @@ func (s *Store) placementFor(sid Session, oid id.Object) (p Placement, c *sessio
 	sg := o.seg
 	p = Placement{
 		Block: o.block, Length: sg.length, Descriptor: sg.descriptor, File: sg.file, State: o.file, Sum: o.sum,
+		Header: o.meta.Header,
 	}
 	if _, ok := sg.readers[sid]; !ok {
 		if sg.readers == nil {

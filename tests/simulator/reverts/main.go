@@ -50,6 +50,14 @@ var reverts = []revert{
 		"case !a.IsAway():", "case true:",
 	},
 	{
+		"stored bytes are read only with the refs of their own run", "nodemanager/node/objects/table_earlier.go",
+		"return header == nil || bytes", "return true || bytes",
+	},
+	{
+		"a pull soon leaves a silent source that has died", "nodemanager/cluster/remoteobjects/locations_pull.go",
+		"p.Optional || lc.peers.HasEverDied(p.Node)", "p.Optional || false",
+	},
+	{
 		"the arguments of a lost actor are kept while it waits", "nodemanager/cluster/remoteobjects/argumentkeeper.go",
 		"ak.Ctx.Err() == nil && ak.mayWait(lost.handles)", "false",
 	},
