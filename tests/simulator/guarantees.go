@@ -43,11 +43,11 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 		return "the task has raised it"
 	}
 	callsOwnChild := kind == mobulav1.ErrorKind_ERROR_KIND_ACTOR_DIED && x.actor != nil && x.actor.parent == x.parent
-	if (kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED || callsOwnChild) && x.parent.cancelled &&
-		reader == x.owner() && h.hasLostALink() {
+	stopsWithParent := (kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED || callsOwnChild) && reader == x.owner()
+	if stopsWithParent && x.parent.cancelled && h.hasLostALink() {
 		return "the attempt that has submitted it was cancelled after a link had closed"
 	}
-	if kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && reader == x.owner() && stopsWithLoser(h, x.parent) {
+	if stopsWithParent && stopsWithLoser(h, x.parent) {
 		return "the attempt that has submitted it has lost, or was stopped as an orphan of one that has lost"
 	}
 	if in := x.parent.incarnation; kind == mobulav1.ErrorKind_ERROR_KIND_CANCELLED && in != nil && in.ended != 0 &&
@@ -88,8 +88,8 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 	if x.op.Kind == scenario.Task && kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST && h.isCutOffFromBundle(x) {
 		return "the task is cut off from its bundle"
 	}
-	if x.op.Kind == scenario.Task && kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST && mayBeLostBehindCommit(h, x) {
-		return "the task has no retries, and its frame may have waited for a commit when its link broke"
+	if x.op.Kind == scenario.Task && kind == mobulav1.ErrorKind_ERROR_KIND_NODE_LOST && mayCountAsSent(h, x) {
+		return "the task has no retries, and its frame may have waited to be written when its link closed"
 	}
 	if x.op.Kind == scenario.Task {
 		return when(slices.Contains(crashedKinds, kind) && h.lostAttempts(x) > x.op.Retries &&
@@ -102,13 +102,15 @@ func (h *history) allows(x *work, reader *node, kind mobulav1.ErrorKind) string 
 	return ""
 }
 
-// mayBeLostBehindCommit reports whether a task without retries has never left its owner, one of whose links broke just
-// after the task's submission. The owner may have held back the frames of that link, and counts those as sent.
-func mayBeLostBehindCommit(h *history, x *work) bool {
+// mayCountAsSent reports whether a task without retries has never left its owner, one of whose links closed just after
+// the task's submission. The owner may have held back the frames of that link for a commit, or may not yet have written
+// them. It counts those frames as sent.
+func mayCountAsSent(h *history, x *work) bool {
 	return x.op.Retries == 0 && len(x.received) == 0 && len(h.hops(x)) == 0 &&
 		slices.ContainsFunc(h.links, func(l *link) bool {
-			return l.broken && slices.Contains(l.nodes[:], x.owner()) && l.closed >= x.at &&
-				l.closed <= committedBy(h, x.owner(), x.at)
+			end := slices.Index(l.nodes[:], x.owner())
+			return end >= 0 && l.closed >= x.at && l.closed <= committedBy(h, x.owner(), x.at) &&
+				(l.broken || l.nodes[1-end].isLost() && l.leavesAfterVacancy(1-end))
 		})
 }
 

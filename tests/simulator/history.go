@@ -250,6 +250,18 @@ type link struct {
 	broken bool // a reset or a timeout has closed it
 }
 
+// leavesAfterVacancy reports whether one end has offered room for tasks just before its goodbye.
+func (l *link) leavesAfterVacancy(end int) bool {
+	var previous mobulav1.FrameKind
+	for frame := range network.Frames(l.sent[end]) {
+		if kindOf(frame) == mobulav1.FrameKind_FRAME_KIND_GOODBYE {
+			return previous == mobulav1.FrameKind_FRAME_KIND_VACANCY
+		}
+		previous = kindOf(frame)
+	}
+	return false
+}
+
 // hop is a Submit frame between two nodes.
 type hop struct {
 	link     *link

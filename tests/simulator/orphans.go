@@ -25,9 +25,10 @@ func (h *history) hasLostCreator(x *work) bool {
 	}
 	died := p.end == crashed || p.killed || p.end == byNode
 	if in := r.incarnation; in != nil {
+		a := in.actor
+		killed := a.kills > 0 || a.abandoned != "" || a.group != nil && a.group.stopped != 0
 		return died && (in.ended == 0 || in.ended == p.exited) ||
-			in.ended != 0 && (in.actor.kills > 0 || in.actor.abandoned != "" ||
-				x.op.Kind == scenario.Group && !h.leavesGroupsToJob(in, p.node))
+			in.ended != 0 && (killed || x.op.Kind == scenario.Group && !h.leavesGroupsToJob(in, p.node))
 	}
 	return (died || h.hasRival(r.work)) && r.finished == 0 || r.work.abandoned != ""
 }
