@@ -2,6 +2,7 @@ package simulator
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -71,13 +72,15 @@ func requireNoViolation(t *testing.T, r *runner, s *scenario.Scenario) Outcome {
 	return outcome
 }
 
+var schedules = flag.Uint64("schedules", 40, "the number of schedules under which each fixed example runs")
+
 func TestFixedFaultsStayFixed(t *testing.T) {
 	t.Parallel()
 	for name, e := range readExamples(t, "testdata/fixed") {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newRunner(t)
-			for i := range uint64(40) {
+			for i := range *schedules {
 				s := *e.Scenario
 				s.Seed += i
 				requireNoViolation(t, r, &s)

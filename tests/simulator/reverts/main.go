@@ -17,7 +17,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -214,11 +213,9 @@ var speculationReverts = []revert{
 // These are the first seeds of the families that the two lists need.
 const firstDurableSeed, firstSpeculationSeed = 1_000_000_000_001, 3_000_000_000_001
 
-// The seeds run in batches, until one of them fails. The scripted scenarios take longer than the first batches, so they
-// run after those.
+// The seeds run in batches, until one of them fails. After the first batch, each fixed example runs under two
+// schedules. All scripted scenarios take minutes, so they run only after further batches.
 const batchSeeds, seedsMax, batchesBeforeScripts = 250, 10_000, 4
-
-var violation = regexp.MustCompile(`invariant [1-9]\d*: [^:\n]*`)
 
 func main() {
 	failed := false
@@ -274,12 +271,13 @@ func (r revert) try(ctx context.Context, overlay string, build []string) (found 
 			strconv.Itoa(batchSeeds),
 		})
 	}
-	runs = slices.Insert(runs, batchesBeforeScripts, []string{"-test.failfast", "-test.skip", "^TestSeeds$|Replay"})
+	runs = slices.Insert(runs, batchesBeforeScripts, []string{"-test.skip", "^TestSeeds$|Replay"})
+	runs = slices.Insert(runs, 1, []string{"-test.run", "^TestFixedFaultsStayFixed$", "-schedules", "2"})
 	for _, flags := range runs {
-		cmd := exec.CommandContext(ctx, simulator, flags...)
-		cmd.Dir = "tests/simulator"
-		if out, err := cmd.CombinedOutput(); err != nil && violation.Match(out) {
-			return fmt.Sprintf("%s, with the flags %s", violation.Find(out), flags), nil
+		if found, err = runUntilViolation(ctx, simulator, flags); err != nil {
+			return "", err
+		} else if found != "" {
+			return fmt.Sprintf("%s, with the flags %s", found, flags), nil
 		}
 	}
 	return "", fmt.Errorf("no scripted scenario and none of %d seeds violates an invariant", seedsMax)
