@@ -65,7 +65,8 @@ if sys.version_info >= (3, 14):  # Python itself loads this module for every Nam
 before, calls = len(sys.modules), []
 sys.setprofile(lambda frame, event, _: event in ("call", "c_call") and calls.append(None))
 import mobula
-print(len(sys.modules) - before, len(calls))
+loaded = list(sys.modules.values())[before:]
+print(sum(isinstance(module, type(sys)) for module in loaded), len(calls))  # 3.11 also lists two classes of typing.
 """
     python("-c", "import mobula")  # writes the bytecode
     modules, calls = map(int, python("-c", program).stdout.split())
