@@ -228,7 +228,10 @@ def test_an_environment_that_cannot_be_built_for_a_while(group: Nodes, tmp_path:
     group.start("second", *server.join_arguments())
     away = wheel.rename(tmp_path / "away")
     first.kill()
-    eventually(lambda: "no node can run" in listed(server)["cause"], "the failure of the environment")
+    eventually(
+        lambda: "no node can run" in listed(server)["cause"],
+        lambda: f"the failure of the environment: {listed(server)}\n{server.query('list', 'tasks')}",
+    )
     mobula.init(str(server.directory), namespace="bank")
     deposit = mobula.get_actor("account").deposit
     with pytest.raises(exceptions.ActorUnavailableError, match="keeps its state"):
