@@ -19,8 +19,8 @@ Waiting threads read the socket themselves, so no extra thread is needed. The fi
 **leader** and reads. The other waiting threads are followers: each is parked on its own lock, and the leader wakes it
 when its result arrives. When the leader's own result arrives, a follower becomes the leader. The session's reader
 thread reads if there is no leader, and callbacks, notices or requests for memory are expected. A worker's main thread
-runs tasks, so the node sends it SIGURG when an urgent frame has arrived. A driver that waits for many results pauses
-before it reads (`batching`).
+runs tasks, so the node sends it SIGURG when an urgent frame has arrived. If another thread reads that frame, it signals
+the main thread too (`main_thread`). A driver that waits for many results pauses before it reads (`batching`).
 
 # Writing
 

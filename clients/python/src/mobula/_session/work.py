@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, task_pb2, value_pb2
 from mobula._session.items import Items
+from mobula._session.main_thread import MainThreadSignal
 from mobula._session.permit import Permit
 from mobula._session.private_arguments import separated
 from mobula._session.shared_types import FORMAT_MSGPACK, Message, PackedValue, Stored, Waiter, encode_value
@@ -56,6 +57,7 @@ class Work:
         self._control_news = False  # the inbox has a message for `control`
         self._callback: Callable[[], None] | None = None
         self._main = threading.main_thread().ident
+        self._control_signal = MainThreadSignal(signal.SIGURG, lambda: not self._control_news)
         self.running: dict[int, session_pb2.Execute] = {}
         # Guarded by the connection's lock.
         self._waiters: list[Waiter] = []  # threads that wait for a message
@@ -356,7 +358,7 @@ class Work:
         if not self._control_news:
             return
         if threading.get_ident() != self._main:
-            signal.pthread_kill(self._main or 0, signal.SIGURG)
+            self._control_signal.send()
             return
         self._control_news = False
         control = self.control

@@ -8,6 +8,7 @@ import signal
 import time
 from typing import TYPE_CHECKING
 
+from mobula._session.main_thread import MainThreadSignal
 from mobula._worker import stdio
 
 if TYPE_CHECKING:
@@ -37,16 +38,19 @@ class Ending:
     Attributes:
         closed: no further call may start.
         dismissed: the node has sent Exit, so nobody waits for the running calls.
+        leaving: the main thread has begun to shut the actor down and to run the exit handlers.
         callers: the handles of the calls whose own code has called ``exit_actor``.
     """
 
     def __init__(self, session: Session, tasks: dict[int, Task]) -> None:
         self.closed = False
         self.dismissed = False
+        self.leaving = False
         self.callers: set[int] = set()
         self._session = session
         self._tasks = tasks
-        self._main = _thread.get_ident()
+        # The exit handlers run on the main thread.
+        self._sigterm = MainThreadSignal(signal.SIGTERM, lambda: self.leaving)
         self._exiting = False
         self._reported = False  # the outcome of a call has told the node about the exit
         self._draining = False
@@ -92,7 +96,7 @@ class Ending:
         if not self._reported:
             self._session.work.exit_actor()
             time.sleep(_STOP_SECONDS)
-            self._terminate()
+            self._sigterm.send()
 
     def drain(self) -> bool:
         """Handles SIGTERM for an actor with concurrent calls.
@@ -111,13 +115,13 @@ class Ending:
             self._await_calls(time.monotonic() + DRAIN_SECONDS)
             self._session.flush()
         finally:
-            self._terminate()
+            self._sigterm.send()
 
     def dismiss(self) -> None:
         """Records that the node has sent Exit. Its SIGTERM may have come first."""
         earlier, self.dismissed = self.dismissed, True
         if self._draining and not earlier:
-            self._terminate()
+            self._sigterm.send()
 
     def _await_calls(self, deadline: float) -> None:
         pause = _PAUSE_MIN
@@ -125,6 +129,3 @@ class Ending:
             time.sleep(pause)
             pause = min(2 * pause, _PAUSE_MAX)
         stdio.flush()
-
-    def _terminate(self) -> None:
-        signal.pthread_kill(self._main, signal.SIGTERM)  # the exit handlers run on the main thread

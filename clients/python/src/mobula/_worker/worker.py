@@ -81,7 +81,6 @@ class Worker:
         self._interrupter = Interrupter(self.tasks, self.work.cancel_again)
         self.devices = assigned.Devices()
         self.threads = threads.Threads()
-        self._ending = False
         self._spent = False  # the node was told that this process runs no further task, as after max_calls
         self.ending = Ending(session, self.tasks)
         session.work.control = self._control
@@ -511,12 +510,12 @@ class Worker:
         The node sends both Exit and SIGTERM, and the later request must not interrupt the actor's shutdown or the exit
         handlers.
         """
-        if not self._ending:
+        if not self.ending.leaving:
             leave(0)
 
     def end_actor(self) -> None:
         """Calls the actor's ``__ray_shutdown__`` once, if it has one."""
-        actor, self._ending = None if self._ending else self.actor, True
+        actor, self.ending.leaving = None if self.ending.leaving else self.actor, True
         shut_down = getattr(type(actor), "__ray_shutdown__", None)
         if shut_down is not None:
             shut_down(actor)
