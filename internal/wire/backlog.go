@@ -19,6 +19,15 @@ func (c *Conn) Backlog() int {
 	return len(c.out)
 }
 
+// MayHaveUnread reports whether the peer's Unix socket may hold bytes that the peer has not read. It returns false for a
+// connection that is closed or has no socket.
+func (c *Conn) MayHaveUnread() (unread bool) {
+	if c.raw != nil {
+		_ = c.raw.Control(func(fd uintptr) { unread = mayHaveUnread(fd) }) // This fails only for a closed socket.
+	}
+	return unread
+}
+
 // AwaitWritten returns when the current backlog has been written, or the connection has failed. Unlike Flush, it does
 // not wait for later frames.
 func (c *Conn) AwaitWritten() {
