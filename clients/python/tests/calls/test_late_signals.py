@@ -17,11 +17,14 @@ from mobula.exceptions import TaskCancelledError
 pytestmark = pytest.mark.usefixtures("node")
 
 
-def delay_signals(count):
-    """Makes the next signals between the threads of this process behave as if they had come just before a wait.
+def signal_late(number):
+    """Makes the handler of a signal due once the main thread has blocked, and does not interrupt that thread."""
+    time.sleep(0.2)
+    _thread.interrupt_main(number)
 
-    The handler of such a signal is due, but the system call is not interrupted.
-    """
+
+def delay_signals(count):
+    """Makes the next signals between the threads of this process behave as if they had come just before a wait."""
     send = signal.pthread_kill
     delayed = iter(range(count))
 
@@ -29,13 +32,16 @@ def delay_signals(count):
         if thread == threading.get_ident() or next(delayed, None) is None:
             send(thread, number)
         else:
-            time.sleep(0.2)  # the main thread blocks meanwhile
-            _thread.interrupt_main(number)
+            signal_late(number)
 
     signal.pthread_kill = pthread_kill
 
 
 class Threaded:
+    def terminate_late(self):
+        threading.Thread(target=signal_late, args=(signal.SIGTERM,)).start()
+        return os.getpid()
+
     def drain(self, delayed):
         delay_signals(delayed)
         process.worker.terminate()  # as the handler of SIGTERM does
@@ -47,16 +53,33 @@ class Async(Threaded):
         pass
 
 
+CONCURRENT = {
+    "threaded": (Threaded, {"max_concurrency": 2}),
+    "async": (Async, {}),
+    "grouped": (Async, {"concurrency_groups": {"other": 1}}),
+}
+
+
+def start(cls, options):
+    return mobula.remote(num_cpus=0, **options)(cls).remote()
+
+
+def await_exits(pids):
+    def running():
+        return [kind for kind, pid in pids.items() if os.path.exists(f"{PROC}/{pid}")]
+
+    eventually(lambda: not running(), lambda: f"the exit of the actors {running()}")
+
+
 @pytest.mark.parametrize("delayed", [1, 3])
-@pytest.mark.parametrize(
-    ("cls", "options"),
-    [(Threaded, {"max_concurrency": 2}), (Async, {}), (Async, {"concurrency_groups": {"other": 1}})],
-    ids=["threaded", "async", "grouped"],
-)
-def test_an_actor_exits_after_its_drain(cls, options, delayed):
-    actor = mobula.remote(num_cpus=0, **options)(cls).remote()
-    pid = mobula.get(actor.drain.remote(delayed))
-    eventually(lambda: not os.path.exists(f"{PROC}/{pid}"), "the exit of the actor's process")
+def test_an_actor_exits_after_its_drain(delayed):
+    actors = {kind: start(*how) for kind, how in CONCURRENT.items()}
+    await_exits({kind: mobula.get(actor.drain.remote(delayed)) for kind, actor in actors.items()})
+
+
+def test_an_idle_actor_handles_sigterm():
+    actors = {kind: start(*how) for kind, how in {"plain": (Threaded, {}), **CONCURRENT}.items()}
+    await_exits({kind: mobula.get(actor.terminate_late.remote()) for kind, actor in actors.items()})
 
 
 def sleep_while_a_thread_cancels():
@@ -69,3 +92,25 @@ def test_a_cancellation_that_another_thread_has_read_interrupts_the_task():
     ref = mobula.remote(max_calls=1, max_retries=0)(sleep_while_a_thread_cancels).remote()
     with pytest.raises(TaskCancelledError):
         mobula.get(ref, timeout=30)
+
+
+def sleep_through_a_signal(ready):
+    """Misses the node's first signal, and then sleeps."""
+    handler = signal.getsignal(signal.SIGURG)
+    signal.signal(signal.SIGURG, lambda *_: signal.signal(signal.SIGURG, handler))
+    try:
+        ready.touch()
+        time.sleep(100)
+    except KeyboardInterrupt:
+        ready.write_text("interrupted")
+        raise
+
+
+def test_the_node_repeats_its_signal(tmp_path):
+    ready = tmp_path / "ready"
+    ref = mobula.remote(max_calls=1, max_retries=0)(sleep_through_a_signal).remote(ready)
+    eventually(ready.exists)
+    mobula.cancel(ref)
+    with pytest.raises(TaskCancelledError):
+        mobula.get(ref, timeout=60)
+    assert ready.read_text() == "interrupted"

@@ -377,7 +377,8 @@ class Connection(Objects):
             self._on_silence()
 
     def _on_silence(self) -> None:
-        self.queries.on_silence()
+        if self.role == session_pb2.ROLE_DRIVER:
+            self.queries.on_silence()
 
     def _read(self, timeout: float | None) -> None:
         """Reads once and handles the frames that arrived. Only the leader calls it."""
@@ -391,7 +392,7 @@ class Connection(Objects):
             return
         if came:
             self._after_dispatch()
-        elif self.role == session_pb2.ROLE_DRIVER and (timeout is None or timeout >= watchdog.SECONDS):
+        elif timeout is None or timeout >= watchdog.SECONDS:
             self._on_silence()
 
     def _handle(self, kind: int, payload: bytes) -> None:

@@ -1,8 +1,11 @@
-"""Signals the main thread of a worker from its other threads.
+"""Makes sure that the main thread of a worker handles its signals.
 
 Python runs a signal's handler between two instructions, or when the signal interrupts a system call. A signal that
 arrives just before a blocking system call does neither, so its handler waits until that call returns. This is likely if
 the sender has waited for the interpreter lock, because the main thread releases the lock just before it blocks.
+
+The remedy depends on the sender. Another thread uses `MainThreadSignal`. The node repeats its signal while the worker
+has not read its socket. A signal from any other process is handled when the idle main thread next wakes up.
 """
 
 from __future__ import annotations
@@ -16,7 +19,9 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-_PAUSES = (0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.2)
+IDLE_SECONDS = 5.0
+"""The longest time for which the main thread of a worker waits for messages without waking up."""
+_PAUSES = (0.05, 0.25, 1.0, 4.0)
 """The seconds before each wake-up. They are limited, because native code can delay a handler for any time."""
 
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.batching import pause_for, results_ahead
+from mobula._session.main_thread import IDLE_SECONDS
 from mobula._session.connection import Connection
 from mobula._session.failure_watch import FailureWatch
 from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
@@ -145,6 +146,7 @@ class Session(Connection):
             self._start_flusher()  # If a ref's finalizer had to start it, a Ctrl-C in that time would be lost.
         if self.role == session_pb2.ROLE_WORKER and threading.current_thread() is threading.main_thread():
             signal.signal(signal.SIGURG, self._on_signal)
+            self._conn.limit_waits(IDLE_SECONDS)
         with self._lock:
             self._dispatch()  # frames that arrived together with Welcome
         self._after_dispatch()

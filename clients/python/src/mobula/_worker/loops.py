@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 from mobula._calls.call import is_coroutine
 from mobula._gen import session_pb2
+from mobula._session.main_thread import IDLE_SECONDS
 from mobula._session.process import Task, current, process
 from mobula._session.shared_types import SessionLost
 from mobula._worker import lanes, run, shared_locks, stdio
@@ -335,6 +336,11 @@ def _waking(base: Any) -> asyncio.AbstractEventLoop:
     return GroupLoop()
 
 
+def _wake_regularly(loop: asyncio.AbstractEventLoop) -> None:
+    """Makes an idle loop run the handler of a signal that has arrived just before the loop began to wait."""
+    loop.call_later(IDLE_SECONDS, _wake_regularly, loop)
+
+
 def serve_loop(worker: Worker, creation: session_pb2.Execute) -> None:
     """Creates an async actor, and runs its calls until the node sends Exit."""
 
@@ -353,6 +359,7 @@ def serve_loop(worker: Worker, creation: session_pb2.Execute) -> None:
         shared_locks.install()
     loop = _new_loop(grouped=grouped)
     asyncio.set_event_loop(loop)
+    _wake_regularly(loop)
     worker.is_async = True
     made = is_coroutine(worker.entry(creation.template).function.__init__)  # type: ignore[misc]
     if made:
