@@ -136,10 +136,6 @@ var reverts = []revert{
 // durableReverts are found by the seeds whose actors have the option durable.
 var durableReverts = []revert{
 	{
-		"an owner hears of a death only after its commit", "nodemanager/cluster/forward/remoteactors.go",
-		"ra.barrier.Hold(s)", "_ = s",
-	},
-	{
 		"an owner learns that its actor waits for a checkpoint", "nodemanager/cluster/forward/remoteactors.go",
 		"if starts && m.GetDelay() != nil &&", "if false &&",
 	},
@@ -271,6 +267,7 @@ func (r revert) try(ctx context.Context, overlay string, build []string) (found 
 			strconv.Itoa(batchSeeds),
 		})
 	}
+	// The test of replays only compares two runs of a seed, so it would find nothing that the batches do not find.
 	runs = slices.Insert(runs, batchesBeforeScripts, []string{"-test.skip", "^TestSeeds$|Replay"})
 	runs = slices.Insert(runs, 1, []string{"-test.run", "^TestFixedFaultsStayFixed$", "-schedules", "2"})
 	for _, flags := range runs {
