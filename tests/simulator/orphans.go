@@ -26,7 +26,8 @@ func (h *history) hasLostCreator(x *work) bool {
 	died := p.end == crashed || p.killed || p.end == byNode
 	if in := r.incarnation; in != nil {
 		a := in.actor
-		killed := a.kills > 0 || a.abandoned != "" || a.group != nil && a.group.stopped != 0
+		lostGroup := a.group != nil && a.group.stopped != 0 && a.group.stopped <= in.ended+commitTime
+		killed := a.kills > 0 || a.abandoned != "" || lostGroup
 		return died && (in.ended == 0 || in.ended == p.exited) ||
 			in.ended != 0 && (killed || x.op.Kind == scenario.Group && !h.leavesGroupsToJob(in, p.node))
 	}
