@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING
 
 from mobula._gen import session_pb2, value_pb2
 from mobula._session.batching import pause_for, results_ahead
-from mobula._session.main_thread import IDLE_SECONDS
 from mobula._session.connection import Connection
 from mobula._session.failure_watch import FailureWatch
+from mobula._session.main_thread import IDLE_SECONDS
 from mobula._session.opening import HANDSHAKE_SECONDS, shake_hands
 from mobula._session.polling import new_poller
 from mobula._session.shared_types import (
