@@ -20,7 +20,7 @@ func (c *Conn) Backlog() int {
 }
 
 // MayHaveUnread reports whether the peer's Unix socket may hold bytes that the peer has not read. It returns false for a
-// connection that is closed or has no socket.
+// connection that is closed or has no socket. It takes no lock.
 func (c *Conn) MayHaveUnread() (unread bool) {
 	if c.raw != nil {
 		_ = c.raw.Control(func(fd uintptr) { unread = mayHaveUnread(fd) }) // This fails only for a closed socket.

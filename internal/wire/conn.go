@@ -110,7 +110,7 @@ func (c *Conn) SendFile(kind mobulav1.FrameKind, m Message, f *os.File) error {
 
 // SendThen is like Send, but also calls f after the frame has been written to the socket. f runs on the goroutine that
 // wrote the frame, and is never called if the connection fails first. f must not block or call methods of the
-// connection.
+// connection other than MayHaveUnread.
 func (c *Conn) SendThen(kind mobulav1.FrameKind, m Message, f func()) error {
 	return c.send(kind, m, nil, f)
 }
