@@ -1,6 +1,7 @@
 """A worker handles a signal that reaches its main thread just before that thread blocks in a system call."""
 
 import _thread
+import asyncio
 import os
 import signal
 import threading
@@ -37,27 +38,22 @@ def delay_signals(count):
     signal.pthread_kill = pthread_kill
 
 
-class Threaded:
+class Sync:
     def terminate_late(self):
         threading.Thread(target=signal_late, args=(signal.SIGTERM,)).start()
         return os.getpid()
 
-    def drain(self, delayed):
+
+class Async(Sync):
+    async def drain(self, delayed):
         delay_signals(delayed)
         process.worker.terminate()  # as the handler of SIGTERM does
+        asyncio.get_running_loop().call_soon(time.sleep, 100)  # an idle loop would wake up by itself
         return os.getpid()
 
 
-class Async(Threaded):
-    async def idle(self):
-        pass
-
-
-CONCURRENT = {
-    "threaded": (Threaded, {"max_concurrency": 2}),
-    "async": (Async, {}),
-    "grouped": (Async, {"concurrency_groups": {"other": 1}}),
-}
+SYNC = {"plain": (Sync, {}), "threaded": (Sync, {"max_concurrency": 2})}
+ASYNC = {"async": (Async, {}), "grouped": (Async, {"concurrency_groups": {"other": 1}})}
 
 
 def start(cls, options):
@@ -73,12 +69,12 @@ def await_exits(pids):
 
 @pytest.mark.parametrize("delayed", [1, 3])
 def test_an_actor_exits_after_its_drain(delayed):
-    actors = {kind: start(*how) for kind, how in CONCURRENT.items()}
+    actors = {kind: start(*how) for kind, how in ASYNC.items()}
     await_exits({kind: mobula.get(actor.drain.remote(delayed)) for kind, actor in actors.items()})
 
 
 def test_an_idle_actor_handles_sigterm():
-    actors = {kind: start(*how) for kind, how in {"plain": (Threaded, {}), **CONCURRENT}.items()}
+    actors = {kind: start(*how) for kind, how in (SYNC | ASYNC).items()}
     await_exits({kind: mobula.get(actor.terminate_late.remote()) for kind, actor in actors.items()})
 
 

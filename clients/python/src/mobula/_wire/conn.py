@@ -104,8 +104,8 @@ class Conn(Pipe):
     def receive(self, timeout: float | None = None) -> bool:
         """Reads once, and appends to `data`. Returns False if nothing arrived.
 
-        It waits up to `timeout` seconds for the first byte, or without limit if `timeout` is None. It raises Broken at
-        the end of the stream, and if the read fails.
+        It waits up to `timeout` seconds for the first byte. If `timeout` is None, only `limit_waits` limits the wait.
+        It raises Broken at the end of the stream, and if the read fails.
         """
         got = self._got
         if not got:
