@@ -19,8 +19,8 @@ func (c *Conn) Backlog() int {
 	return len(c.out)
 }
 
-// MayHaveUnread reports whether the peer's Unix socket may hold bytes that the peer has not read. It returns false for a
-// connection that is closed or has no socket. It takes no lock.
+// MayHaveUnread reports whether the peer's Unix socket may hold bytes that the peer has not read. It returns false for
+// a connection that is closed or has no socket. It takes no lock.
 func (c *Conn) MayHaveUnread() (unread bool) {
 	if c.raw != nil {
 		_ = c.raw.Control(func(fd uintptr) { unread = mayHaveUnread(fd) }) // This fails only for a closed socket.
