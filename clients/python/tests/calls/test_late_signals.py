@@ -39,8 +39,12 @@ def delay_signals(count):
 
 
 class Sync:
-    def terminate_late(self):
-        threading.Thread(target=signal_late, args=(signal.SIGTERM,)).start()
+    def terminate_late(self, told):
+        def terminate():
+            eventually(told.exists)
+            signal_late(signal.SIGTERM)
+
+        threading.Thread(target=terminate).start()
         return os.getpid()
 
 
@@ -73,9 +77,11 @@ def test_an_actor_exits_after_its_drain(delayed):
     await_exits({kind: mobula.get(actor.drain.remote(delayed)) for kind, actor in actors.items()})
 
 
-def test_an_idle_actor_handles_sigterm():
+def test_an_idle_actor_handles_sigterm(tmp_path):
     actors = {kind: start(*how) for kind, how in (SYNC | ASYNC).items()}
-    await_exits({kind: mobula.get(actor.terminate_late.remote()) for kind, actor in actors.items()})
+    pids = {kind: mobula.get(actor.terminate_late.remote(tmp_path / "told")) for kind, actor in actors.items()}
+    (tmp_path / "told").touch()
+    await_exits(pids)
 
 
 def sleep_while_a_thread_cancels():
